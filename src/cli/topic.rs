@@ -25,7 +25,7 @@ use serde::Serialize;
 
 pub(super) use self::create::create_one;
 pub(super) use self::delete::{delete_request, protected};
-pub(crate) use self::deleted::how_to_restore;
+pub(crate) use self::deleted::{how_to_restore, restorable};
 pub(super) use self::describe::topic_id;
 pub(super) use self::eligible::{Eligible, eligible_leaders};
 pub(super) use self::grow::add_partitions;

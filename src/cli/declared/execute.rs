@@ -177,6 +177,8 @@ impl<'a> Executor<'a> {
                 check_compatibility(&mut cluster.registry, &step.id, version).await?;
             }
             Action::StartQueue(topic) if validate_only => {
+                // This fails if a consumer group has the name.
+                share::member_count(client, &name).await?;
                 let is_known = self.files.state.topics.contains_key(topic)
                     || !queue::partitions_of(client, topic).await?.is_empty();
                 ensure!(

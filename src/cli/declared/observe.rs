@@ -20,7 +20,7 @@ use super::state::{Caller, Declared, Id, Observed, Topic};
 use crate::configs::{self, Kind};
 use crate::group::share;
 use crate::registry::{Location, Refusal, Registry};
-use crate::{Connect, access, acl, quota, reassign, user};
+use crate::{Connect, access, acl, quota, reassign, topic, user};
 
 /// The connections to a cluster and to its schema registry.
 pub(super) struct Cluster {
@@ -190,6 +190,9 @@ async fn topics(client: &mut Client, files: &Declared, found: &mut Observed) -> 
         }
         outcome => outcome?,
     };
+    found
+        .restorable_topics
+        .extend(topic::restorable(client).await?);
     let names: Vec<_> = metadata.topics.keys().cloned().collect();
     for (name, values) in described::read(client, Kind::Topic, &names).await? {
         let partitions = &metadata.existing(&name)?.partitions;

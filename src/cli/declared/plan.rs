@@ -129,6 +129,8 @@ struct Planner<'a> {
     files: &'a Declared,
     cluster: &'a Observed,
     plan: Plan,
+    /// The topics that the plan creates, by their names with underscores for dots.
+    new_topics: BTreeMap<String, String>,
 }
 
 pub(super) fn plan(files: &Declared, cluster: &Observed) -> Plan {
@@ -136,6 +138,7 @@ pub(super) fn plan(files: &Declared, cluster: &Observed) -> Plan {
         files,
         cluster,
         plan: Plan::default(),
+        new_topics: BTreeMap::new(),
     };
     let wanted = &files.state;
     let found = &cluster.state;
@@ -249,11 +252,7 @@ impl Planner<'_> {
 
     fn topic(&mut self, id: &Id, found: Option<&Topic>, wanted: &Topic) {
         let Some(found) = found else {
-            let step = Step::new(id, Effect::Create, Action::CreateTopic(wanted.clone()))
-                .editing("partitions", None, wanted.partitions)
-                .editing("replication-factor", None, wanted.replication_factor);
-            self.add(step.editing_all(&Settings::new(), &wanted.settings));
-            return;
+            return self.create_topic(id, wanted);
         };
         self.configure(id, &found.settings, &wanted.settings);
         if let Some((before, after)) = found.partitions.zip(wanted.partitions) {
@@ -274,6 +273,29 @@ impl Planner<'_> {
                 Some(factor),
             ));
         }
+    }
+
+    fn create_topic(&mut self, id: &Id, wanted: &Topic) {
+        let name = id.name();
+        if self.cluster.restorable_topics.contains(&name) {
+            self.refuse(id, &format!(
+                "it was deleted, and `ottla topic restore {name}` brings its records back. To start with an empty topic instead, \
+                 run `ottla topic create {name}`"
+            ));
+        }
+        // The cluster validates each new topic alone.
+        if let Some(other) = self.new_topics.insert(name.replace('.', "_"), name) {
+            self.refuse(
+                id,
+                &format!(
+                    "its name collides with {other}, because dots count as underscores: rename one"
+                ),
+            );
+        }
+        let step = Step::new(id, Effect::Create, Action::CreateTopic(wanted.clone()))
+            .editing("partitions", None, wanted.partitions)
+            .editing("replication-factor", None, wanted.replication_factor);
+        self.add(step.editing_all(&Settings::new(), &wanted.settings));
     }
 
     fn start_queue(&mut self, name: &str, topic: &str) {

@@ -183,6 +183,7 @@ pub(super) struct Observed {
     pub(super) state: State,
     /// The values that guarded settings have when they are not set, as far as the cluster reports them.
     pub(super) inherited: BTreeMap<Id, Settings>,
+    pub(super) restorable_topics: BTreeSet<String>,
     pub(super) foreign_acls: Vec<Acl>,
     pub(super) foreign_subjects: BTreeMap<String, Subject>,
     /// The mode of the whole registry, unless it is READWRITE.

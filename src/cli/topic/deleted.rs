@@ -66,6 +66,14 @@ pub(super) async fn kept(
     Ok(topics.collect())
 }
 
+/// The names of the deleted topics that can be restored. Apache Kafka and older releases keep none.
+pub(crate) async fn restorable(client: &mut Client) -> Result<Vec<String>, ClientError> {
+    match kept(client, None).await {
+        Err(ClientError::NoCommonVersion { .. }) => Ok(Vec::new()),
+        found => Ok(found?.into_iter().map(|it| it.topic).collect()),
+    }
+}
+
 /// The message for a missing topic, if the cluster still keeps it.
 pub(crate) async fn how_to_restore(client: &mut Client, name: &str) -> Option<String> {
     let found = kept(client, Some(&[name.to_owned()])).await.ok()?;

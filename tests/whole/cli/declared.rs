@@ -192,6 +192,7 @@ fn random_file(random: &mut StdRng, round: usize) -> String {
 #[test]
 fn random_edits_converge_although_apply_is_killed() {
     let lab = secured(&[]);
+    lab.admin("broker config set delete.topic.retention.ms=0");
     let mut random = StdRng::seed_from_u64(1);
     let apply = format!("apply a.toml --yes {ALL_BUT_TOPICS},delete-topics");
     for round in 1..=4 {
@@ -301,4 +302,22 @@ fn an_applications_topic_blocks_no_change_and_stays() {
         topics.contains("changelog") && !topics.contains("refunds"),
         "{topics}"
     );
+}
+
+/// Reverting the commit that had deleted a topic created an empty one, with exit code 0.
+#[test]
+fn apply_stops_at_a_restorable_topic_and_at_the_name_of_a_consumer_group() {
+    let lab = Lab::with(super::GROUPS);
+    lab.run("produce orders", "a\n");
+    lab.run("topic delete orders --yes", "");
+    lab.try_run("apply - --yes", "[topic.orders]")
+        .assert_said(1, &["ottla topic restore orders"]);
+    lab.run("topic restore orders", "");
+    lab.run("apply - --yes", "[topic.orders]");
+    assert_eq!(
+        lab.run("consume orders --group g --from-beginning -n 1", ""),
+        "a\n"
+    );
+    lab.try_run("apply - --dry-run", "queue.g.topics = 'orders'")
+        .assert_said(1, &["is not a share group"]);
 }

@@ -211,6 +211,7 @@ fn an_impossible_plan_is_refused() {
             "dead letters",
         ),
         ("user.me = {}", "", "your own login"),
+        ("", "topic = { 'a.b' = {}, a_b = {} }", "collides with a.b"),
         (
             int,
             "subject.s.version.1 = { id = 2, schema = '\"int\"' }",
