@@ -2,7 +2,7 @@
 
 use ottla_config::key::{self, ConfigKey, ValueError};
 use ottla_config::{broker_keys, group_keys, topic_keys};
-use ottla_metadata::remote::TIERING;
+use ottla_metadata::remote::{BACKUP_EXCLUDE, TIERING};
 
 use super::state::{Id, Settings};
 
@@ -82,12 +82,39 @@ pub(super) fn is_cleanup_policy(name: &str) -> bool {
     name.ends_with("cleanup.policy")
 }
 
-pub(super) fn is_retention(name: &str) -> bool {
+/// The change of a setting after which records can go sooner.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Sooner {
+    Lower,
+    Higher,
+    Leaving(&'static str),
+    Becoming(&'static str),
+}
+
+/// `name` is a setting of a topic or of the brokers.
+pub(super) fn lets_records_go(name: &str) -> Option<Sooner> {
+    let of_topics = topic_keys::TOPIC_KEYS
+        .iter()
+        .find(|key| key.synonyms.iter().any(|it| it.broker == name));
     let unit = name.rsplit_once("retention.").map(|(_, unit)| unit);
-    matches!(unit, Some("ms" | "minutes" | "hours" | "bytes"))
+    match of_topics.map_or(name, |it| it.key.name) {
+        _ if matches!(unit, Some("ms" | "minutes" | "hours" | "bytes")) => Some(Sooner::Lower),
+        // Retention and compaction leave the newest segment alone.
+        "min.compaction.lag.ms"
+        | "max.compaction.lag.ms"
+        | "min.cleanable.dirty.ratio"
+        | "segment.ms"
+        | "segment.bytes" => Some(Sooner::Lower),
+        "delete.topic.retention.free.percent" => Some(Sooner::Higher),
+        // A producer's timestamps can be older than the retention.
+        "message.timestamp.type" => Some(Sooner::Leaving("LogAppendTime")),
+        TIERING => Some(Sooner::Leaving("true")),
+        BACKUP_EXCLUDE => Some(Sooner::Becoming("true")),
+        _ => None,
+    }
 }
 
 /// Whether a change of this setting can remove records.
 pub(super) fn is_guarded(name: &str) -> bool {
-    is_cleanup_policy(name) || is_retention(name) || name == TIERING
+    is_cleanup_policy(name) || lets_records_go(name).is_some()
 }

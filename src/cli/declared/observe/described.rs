@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use ottla_client::{Client, if_denied, told};
-use ottla_config::topic_keys::RETENTION_MS;
+use ottla_config::topic_keys::TOPIC_KEYS;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
@@ -87,10 +87,16 @@ fn values(id: &Id, own_source: &str, entries: &[DescribeConfigsResourceResult<'_
             values.inherited.insert(key.to_owned(), canonical(&text));
         }
     }
-    // The brokers' retention time has three settings, of which the first one with a value counts.
-    let mut synonyms = RETENTION_MS.synonyms.iter();
-    if let Some(time) = synonyms.find_map(|it| Some(it.convert(values.inherited.get(it.broker)?))) {
-        values.inherited.insert("log.retention.ms".to_owned(), time);
+    // Some defaults have a broker setting for each unit, of which the first one with a value counts.
+    for key in TOPIC_KEYS {
+        let mut synonyms = key.synonyms.iter();
+        if let Some(value) =
+            synonyms.find_map(|it| Some(it.convert(values.inherited.get(it.broker)?)))
+        {
+            values
+                .inherited
+                .insert(key.synonyms[0].broker.to_owned(), value);
+        }
     }
     values
 }
@@ -104,9 +110,9 @@ fn inherited(entry: &DescribeConfigsResourceResult<'_>, own_source: &str) -> Opt
     }
     let synonym = entry.synonyms.iter().find(|it| is_inherited(it.source))?;
     let text = synonym.value.as_deref()?;
-    let unit = RETENTION_MS
-        .synonyms
+    let unit = TOPIC_KEYS
         .iter()
+        .flat_map(|key| key.synonyms)
         .find(|it| synonym.name == it.broker && synonym.name != entry.name);
     Some(unit.map_or_else(|| text.to_owned(), |it| it.convert(text)))
 }

@@ -2,10 +2,9 @@
 
 use clap::ValueEnum;
 use ottla_metadata::mirror::DELETE_PROTECTION;
-use ottla_metadata::remote::TIERING;
 
 use super::Edit;
-use crate::declared::settings;
+use crate::declared::settings::{self, Sooner};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -14,7 +13,7 @@ pub(in crate::declared) enum Risk {
     DeleteTopics,
     /// Delete users, ACLs that allow, quotas, schemas, and the settings of queues and groups
     Delete,
-    /// Lower a retention time or size, or turn tiered storage off
+    /// Let records go sooner: lower a retention, a compaction lag or a segment size, or turn tiering or backups off
     ShorterRetention,
     /// Change cleanup.policy
     CleanupPolicy,
@@ -46,14 +45,18 @@ pub(super) fn of_edit(edit: &Edit, inherited: Option<&str>) -> Option<Risk> {
     if edit.key == DELETE_PROTECTION && before == Some("true") {
         return Some(Risk::DeleteTopics);
     }
-    let is_shorter = settings::is_retention(&edit.key)
-        && limit(after).unwrap_or(0) < limit(before).unwrap_or(u64::MAX);
-    let ends_tiering = edit.key == TIERING && before == Some("true");
-    (is_shorter || ends_tiering).then_some(Risk::ShorterRetention)
+    let may_be_below = |low, high| limit(low).unwrap_or(0.0) < limit(high).unwrap_or(f64::INFINITY);
+    let is_sooner = match settings::lets_records_go(&edit.key)? {
+        Sooner::Lower => may_be_below(after, before),
+        Sooner::Higher => may_be_below(before, after),
+        Sooner::Leaving(value) => before == Some(value),
+        Sooner::Becoming(value) => after == Some(value),
+    };
+    is_sooner.then_some(Risk::ShorterRetention)
 }
 
 /// A negative value means no limit.
-fn limit(value: Option<&str>) -> Option<u64> {
-    let number: i64 = value?.parse().ok()?;
-    Some(u64::try_from(number).unwrap_or(u64::MAX))
+fn limit(value: Option<&str>) -> Option<f64> {
+    let number: f64 = value?.parse().ok()?;
+    Some(if number < 0.0 { f64::INFINITY } else { number })
 }

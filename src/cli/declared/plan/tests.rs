@@ -168,6 +168,37 @@ fn a_change_that_can_lose_something_needs_its_flag() {
     }
 }
 
+/// A file that omitted `min.compaction.lag.ms` had 30 days of history compacted away without a flag.
+#[test]
+fn only_the_direction_that_lets_records_go_sooner_needs_consent() {
+    for (key, longer, sooner) in [
+        ("topic.t.min.compaction.lag.ms", "30d", "0"),
+        ("settings.log.cleaner.min.compaction.lag.ms", "30d", "0"),
+        ("topic.t.max.compaction.lag.ms", "30d", "1d"),
+        ("topic.t.min.cleanable.dirty.ratio", "0.9", "0.1"),
+        ("topic.t.segment.ms", "30d", "1d"),
+        (
+            "topic.t.message.timestamp.type",
+            "LogAppendTime",
+            "CreateTime",
+        ),
+        ("topic.t.backup.exclude", "false", "true"),
+        ("settings.delete.topic.retention.free.percent", "5", "20"),
+    ] {
+        let needs_consent = |from, to| {
+            let plan = towards(
+                &cluster(&format!("{key} = '{from}'")),
+                &format!("{key} = '{to}'"),
+            );
+            plan.steps[0].risks.contains(&Risk::ShorterRetention)
+        };
+        assert!(
+            needs_consent(longer, sooner) && !needs_consent(sooner, longer),
+            "{key}"
+        );
+    }
+}
+
 #[test]
 fn other_spellings_are_no_difference() {
     for (before, after) in [
