@@ -12,14 +12,15 @@ use ottla_client::{Client, ClientError, Topics};
 use ottla_config::share::TAKES_DEAD_LETTERS;
 use ottla_wire::error_code::ErrorCode;
 
+pub(crate) use self::create::{LETTER_OVERHEAD, LETTER_TOPIC_SETTINGS, SIZE_SETTING};
 use crate::configs::{self, Kind};
 use crate::group::redrive;
 use crate::say;
 
-const LOCK: &str = "share.record.lock.duration.ms";
-const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
-const RETRY_DELAY: &str = "share.retry.delay.ms";
-const COPIES_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
+pub(crate) const LOCK: &str = "share.record.lock.duration.ms";
+pub(crate) const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
+pub(crate) const RETRY_DELAY: &str = "share.retry.delay.ms";
+pub(crate) const COPIES_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {

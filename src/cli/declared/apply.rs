@@ -224,7 +224,7 @@ fn note_new_queues(declared: &Declared, found: &Observed) {
     }
 }
 
-/// Warns of what no plan corrects: additional topics of a queue, and a dead-letter topic that takes no letters.
+/// Warns of what no plan corrects: additional topics of a queue, and a dead-letter topic that is missing or takes no letters.
 async fn review_queues(client: &mut Client, declared: &Declared, found: &Observed) {
     for (name, wanted) in &declared.state.queue_topics {
         let Some(started) = found.state.queue_topics.get(name) else {
@@ -237,12 +237,21 @@ async fn review_queues(client: &mut Client, declared: &Declared, found: &Observe
             ));
         }
     }
-    for values in declared.state.groups.values() {
+    for (queue, values) in &declared.state.groups {
+        if settings::is_queue(values) && !values.contains_key(DEAD_LETTER_TOPIC) {
+            say(&format!(
+                "warning: queue {queue} keeps no dead letters, so failed jobs are dropped: add dead-letter-topic = \"dlq.{queue}\""
+            ));
+        }
         let Some(name) = values.get(DEAD_LETTER_TOPIC).filter(|it| !it.is_empty()) else {
             continue;
         };
         let Some(topic) = declared.state.topics.get(name) else {
-            queue::review_dead_letter_topic(client, name).await;
+            let is_created = declared.dead_letter_topics.contains(name)
+                && !found.state.topics.contains_key(name);
+            if !is_created || !name.starts_with("dlq.") {
+                queue::review_dead_letter_topic(client, name).await;
+            }
             continue;
         };
         if topic

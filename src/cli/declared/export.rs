@@ -6,6 +6,8 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use ottla_config::share::DEAD_LETTER_TOPIC;
+use ottla_platform::collect::CollectTree as _;
 
 use super::observe::{Cluster, is_unsupported};
 use super::owned::Section;
@@ -69,6 +71,24 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
                 ));
             }
             Err(error) => return Err(error),
+        }
+    }
+    if sections.contains(&Section::Topics) {
+        // The name of a dead-letter topic does not start with its queue's prefix.
+        let of_queues = found
+            .state
+            .groups
+            .values()
+            .filter_map(|it| it.get(DEAD_LETTER_TOPIC));
+        let missing = Declared {
+            dead_letter_topics: of_queues
+                .filter(|it| !found.state.topics.contains_key(*it))
+                .cloned()
+                .collect_tree(),
+            ..Declared::default()
+        };
+        if missing.declares(Section::Topics) {
+            cluster.read(Section::Topics, &missing, &mut found).await?;
         }
     }
     if cluster.may_hide_resources().await {

@@ -1,6 +1,7 @@
 //! Turns the text of the files into the resources that they declare. Every error names a file and a line. Pure.
 
 mod acls;
+mod groups;
 mod subjects;
 
 use std::collections::BTreeSet;
@@ -71,6 +72,7 @@ pub(super) fn parse(files: &[File], read_schema: ReadSchema) -> Result<Declared>
             parser.section(heading, node)?;
         }
     }
+    groups::complete_dead_letter_topics(&mut declared);
     ensure!(
         !declared.places.is_empty(),
         "the files declare no resource: check the path"
@@ -237,41 +239,6 @@ impl Parser<'_> {
             }
         }
         self.declared.state.topics.insert(table.key.clone(), topic);
-        self.declare(&id, table)
-    }
-
-    fn group(&mut self, table: &Node) -> Result<()> {
-        let id = Id::Group(table.key.clone());
-        let mut entries = table.dotted()?;
-        let topics = entries.remove("topics");
-        let mut values = Settings::new();
-        for (key, node) in entries {
-            let value = self.setting(&id, &key, node)?;
-            values.insert(key, value);
-        }
-        if let Some(list) = topics {
-            values
-                .entry("share.auto.offset.reset".to_owned())
-                .or_insert_with(|| "earliest".to_owned());
-            if !settings::starts_at_oldest_job(&values) {
-                return Err(
-                    list.error("topics starts the queue at the oldest job: remove either topics or share.auto.offset.reset")
-                );
-            }
-            let names = self
-                .declared
-                .state
-                .queue_topics
-                .entry(table.key.clone())
-                .or_default();
-            for item in list.items() {
-                names.insert(item.text()?.to_owned());
-            }
-        }
-        if values.is_empty() {
-            return Err(table.invalid("a queue or group without settings has no effect"));
-        }
-        self.declared.state.groups.insert(table.key.clone(), values);
         self.declare(&id, table)
     }
 

@@ -3,6 +3,7 @@
 //! ACLs are added first and removed last, so that no resource is more open in between than before or afterwards.
 
 mod access;
+mod queues;
 mod risk;
 mod schemas;
 #[cfg(test)]
@@ -148,6 +149,14 @@ pub(super) fn plan(files: &Declared, cluster: &Observed) -> Plan {
     for (name, topic) in &wanted.topics {
         planner.topic(&Id::Topic(name.clone()), found.topics.get(name), topic);
     }
+    let is_only_implied = |name: &String| {
+        files.dead_letter_topics.contains(name) && !files.names(&Id::Topic(name.clone()))
+    };
+    for name in &files.dead_letter_topics {
+        if is_only_implied(name) && !found.topics.contains_key(name) {
+            planner.create_dead_letter_topic(name);
+        }
+    }
     planner.schemas();
     for name in keys(&found.groups, &wanted.groups) {
         planner.replace(
@@ -167,7 +176,7 @@ pub(super) fn plan(files: &Declared, cluster: &Observed) -> Plan {
         planner.user(name);
     }
     for (name, topic) in &found.topics {
-        if !wanted.topics.contains_key(name) {
+        if !wanted.topics.contains_key(name) && !is_only_implied(name) {
             planner.delete_topic(name, topic);
         }
     }
@@ -296,20 +305,6 @@ impl Planner<'_> {
             .editing("partitions", None, wanted.partitions)
             .editing("replication-factor", None, wanted.replication_factor);
         self.add(step.editing_all(&Settings::new(), &wanted.settings));
-    }
-
-    fn start_queue(&mut self, name: &str, topic: &str) {
-        let id = Id::Group(name.to_owned());
-        if self.files.manages(&Id::Topic(topic.to_owned()))
-            && !self.files.state.topics.contains_key(topic)
-        {
-            self.refuse(&id, &format!("no file declares its topic {topic}"));
-        }
-        let started = self.cluster.state.queue_topics.get(name);
-        if started.is_none_or(|topics| !topics.contains(topic)) {
-            let step = Step::new(&id, Effect::Change, Action::StartQueue(topic.to_owned()));
-            self.add(step.editing("topic", None, Some(topic)));
-        }
     }
 
     fn delete_topic(&mut self, name: &str, found: &Topic) {

@@ -144,6 +144,8 @@ pub(super) struct Declared {
     pub(super) owned: Owned,
     pub(super) state: State,
     pub(super) passwords: BTreeMap<String, Password>,
+    /// The topics that queues name as their `dead-letter-topic`. One that no file declares is created, and otherwise left alone.
+    pub(super) dead_letter_topics: BTreeSet<String>,
     /// The file and the line of each resource. One that `state` lacks is declared as absent.
     pub(super) places: BTreeMap<Id, String>,
     pub(super) warnings: Vec<String>,
@@ -152,7 +154,8 @@ pub(super) struct Declared {
 impl Declared {
     /// Whether a plan may touch the resource.
     pub(super) fn manages(&self, id: &Id) -> bool {
-        self.places.contains_key(id) || self.owned.contains(id)
+        let is_implied = matches!(id, Id::Topic(name) if self.dead_letter_topics.contains(name));
+        is_implied || self.places.contains_key(id) || self.owned.contains(id)
     }
 
     /// Whether a file names the resource, or declares its whole subject as absent.
@@ -165,7 +168,8 @@ impl Declared {
     pub(super) fn declares(&self, section: Section) -> bool {
         let section_of =
             |id: &Id| owned::claim(id).map_or(Section::Settings, |(section, _)| section);
-        self.places.keys().any(|id| section_of(id) == section)
+        let is_implied = section == Section::Topics && !self.dead_letter_topics.is_empty();
+        is_implied || self.places.keys().any(|id| section_of(id) == section)
     }
 
     /// Names a resource at the start of a message, with its file and line if it has them.

@@ -26,13 +26,18 @@ use crate::{Reporting, say, topic, value};
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 const PREFIX_SETTING: &str = "errors.deadletterqueue.topic.name.prefix";
 const DEFAULT_PREFIX: &str = "dlq.";
-const SIZE_SETTING: &str = "max.message.bytes";
+pub(crate) const SIZE_SETTING: &str = "max.message.bytes";
 /// A dead letter is larger than its job by its headers.
-const LETTER_OVERHEAD: i32 = 1024;
+pub(crate) const LETTER_OVERHEAD: i32 = 1024;
 /// Fourteen days.
 const LETTER_RETENTION_MS: &str = "1209600000";
 /// Compaction would drop jobs that have the same key, and it may be the brokers' default.
 const NO_COMPACTION: (&str, &str) = ("cleanup.policy", "delete");
+pub(crate) const LETTER_TOPIC_SETTINGS: [(&str, &str); 3] = [
+    NO_COMPACTION,
+    (TAKES_DEAD_LETTERS, "true"),
+    ("retention.ms", LETTER_RETENTION_MS),
+];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -207,11 +212,7 @@ impl Plan {
         match letters.action {
             Action::Create => {
                 let size = self.letter_size(client, validate_only).await?;
-                let mut settings = vec![
-                    NO_COMPACTION,
-                    (TAKES_DEAD_LETTERS, "true"),
-                    ("retention.ms", LETTER_RETENTION_MS),
-                ];
+                let mut settings = LETTER_TOPIC_SETTINGS.to_vec();
                 settings.extend(size.as_deref().map(|size| (SIZE_SETTING, size)));
                 let topic = new_topic(options, &letters.name, &settings);
                 create_topic(client, topic, validate_only).await?;

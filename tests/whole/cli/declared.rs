@@ -321,3 +321,31 @@ fn apply_stops_at_a_restorable_topic_and_at_the_name_of_a_consumer_group() {
     lab.try_run("apply - --dry-run", "queue.g.topics = 'orders'")
         .assert_said(1, &["is not a share group"]);
 }
+
+/// A declared queue dropped its failed jobs without a word, and `lock` was refused.
+#[test]
+fn a_declared_queue_takes_the_words_of_queue_create() {
+    let lab = Lab::with(super::GROUPS);
+    let plain = "owns.topics = '*'\n[topic.mail]\n[queue.mail]\ntopic = 'mail'\n";
+    lab.try_run("apply - --yes", plain)
+        .assert_said(0, &["keeps no dead letters"]);
+    let full = format!(
+        "{plain}lock = '5m'\nmax-deliveries = 3\nretry-delay = '10s'\ndead-letter-topic = 'dlq.mail'"
+    );
+    lab.run("apply - --yes", &full);
+    let rest =
+        lab.json("queue create mail --lock 5m --max-deliveries 3 --retry-delay 10s --dry-run");
+    assert_eq!(
+        [
+            &rest["queue"]["action"],
+            &rest["dead_letter_topic"]["action"]
+        ],
+        ["keep"; 2]
+    );
+    assert!(
+        lab.run("export --prefix mail", "")
+            .contains(r#"[topic."dlq.mail"]"#)
+    );
+    lab.try_run("apply - --dry-run", "queue.renamed.topic = 'mail'")
+        .assert_said(0, &["oldest job of mail"]);
+}

@@ -1,0 +1,98 @@
+//! Reads a `[group]` or a `[queue]`, which takes the words of `ottla queue create` beside the names of settings.
+
+use anyhow::Result;
+use ottla_config::share::{DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS};
+
+use super::Parser;
+use crate::declared::document::{Node, is_same_key};
+use crate::declared::settings;
+use crate::declared::state::{Declared, Id, Settings};
+use crate::queue::{COPIES_RECORD, DELIVERY_LIMIT, LOCK, RETRY_DELAY};
+use crate::value;
+
+/// Each word with its setting.
+const WORDS: [(&str, &str); 5] = [
+    ("lock", LOCK),
+    ("visibility-timeout", LOCK),
+    ("max-deliveries", DELIVERY_LIMIT),
+    ("retry-delay", RETRY_DELAY),
+    ("dead-letter-topic", DEAD_LETTER_TOPIC),
+];
+
+impl Parser<'_> {
+    pub(super) fn group(&mut self, table: &Node) -> Result<()> {
+        let id = Id::Group(table.key.clone());
+        let mut entries = table.dotted()?;
+        let topics = entries.remove("topics").or_else(|| entries.remove("topic"));
+        let mut values = Settings::new();
+        let mut keeps_letters = false;
+        for (key, node) in entries {
+            let word = WORDS
+                .iter()
+                .find(|(word, _)| is_same_key(word, &key))
+                .map(|(_, setting)| *setting);
+            if word.is_none() && !key.contains('.') {
+                let words = WORDS.map(|(word, _)| word).join(", ");
+                return Err(node.error(format!(
+                    "unknown key {key}: expected topics, {words} or a setting"
+                )));
+            }
+            let setting = word.unwrap_or(&key);
+            let value = match word {
+                Some(LOCK | RETRY_DELAY) => value::duration(node.text()?)
+                    .map_err(|it| node.invalid(it))?
+                    .as_millis()
+                    .to_string(),
+                _ => self.setting(&id, setting, node)?,
+            };
+            if word == Some(DEAD_LETTER_TOPIC) && !value.is_empty() {
+                keeps_letters = true;
+                self.declared.dead_letter_topics.insert(value.clone());
+            }
+            if values.insert(setting.to_owned(), value).is_some() {
+                return Err(node.error(format!("{setting} is given under two names: remove one")));
+            }
+        }
+        if keeps_letters {
+            values
+                .entry(COPIES_RECORD.to_owned())
+                .or_insert_with(|| "true".to_owned());
+        }
+        if let Some(list) = topics {
+            values
+                .entry("share.auto.offset.reset".to_owned())
+                .or_insert_with(|| "earliest".to_owned());
+            if !settings::starts_at_oldest_job(&values) {
+                return Err(
+                    list.error("topics starts the queue at the oldest job: remove either topics or share.auto.offset.reset")
+                );
+            }
+            let names = self
+                .declared
+                .state
+                .queue_topics
+                .entry(table.key.clone())
+                .or_default();
+            for item in list.items() {
+                names.insert(item.text()?.to_owned());
+            }
+        }
+        if values.is_empty() {
+            return Err(table.invalid("a queue or group without settings has no effect"));
+        }
+        self.declared.state.groups.insert(table.key.clone(), values);
+        self.declare(&id, table)
+    }
+}
+
+/// A declared topic that a queue names as its `dead-letter-topic` accepts the letters.
+pub(super) fn complete_dead_letter_topics(declared: &mut Declared) {
+    for name in &declared.dead_letter_topics {
+        if let Some(topic) = declared.state.topics.get_mut(name) {
+            topic
+                .settings
+                .entry(TAKES_DEAD_LETTERS.to_owned())
+                .or_insert_with(|| "true".to_owned());
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Plans what a queue needs beside its settings.
+
+use ottla_config::share::DEAD_LETTER_TOPIC;
+
+use super::{Action, Effect, Planner, Step};
+use crate::declared::state::{Id, Settings, Topic};
+use crate::queue::{LETTER_OVERHEAD, LETTER_TOPIC_SETTINGS, SIZE_SETTING};
+
+impl Planner<'_> {
+    pub(super) fn start_queue(&mut self, name: &str, topic: &str) {
+        let id = Id::Group(name.to_owned());
+        if self.files.manages(&Id::Topic(topic.to_owned()))
+            && !self.files.state.topics.contains_key(topic)
+        {
+            self.refuse(&id, &format!("no file declares its topic {topic}"));
+        }
+        let started = self.cluster.state.queue_topics.get(name);
+        if started.is_none_or(|topics| !topics.contains(topic)) {
+            if !self.new_topics.values().any(|it| it == topic) {
+                self.warn(&id, &format!("it starts at the oldest job of {topic}, even if a queue of another name has finished it"));
+            }
+            let step = Step::new(&id, Effect::Change, Action::StartQueue(topic.to_owned()));
+            self.add(step.editing("topic", None, Some(topic)));
+        }
+    }
+
+    /// The topic gets the settings that `ottla queue create` would give it.
+    pub(super) fn create_dead_letter_topic(&mut self, name: &str) {
+        let wanted = &self.files.state;
+        let queues = wanted
+            .groups
+            .iter()
+            .filter(|(_, it)| it.get(DEAD_LETTER_TOPIC).is_some_and(|it| it == name));
+        let topics = queues
+            .filter_map(|(queue, _)| wanted.queue_topics.get(queue))
+            .flatten();
+        let job_sizes = topics.filter_map(|it| {
+            wanted
+                .topics
+                .get(it)?
+                .settings
+                .get(SIZE_SETTING)?
+                .parse::<i32>()
+                .ok()
+        });
+        let mut settings = Settings::from(
+            LETTER_TOPIC_SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())),
+        );
+        if let Some(size) = job_sizes.max() {
+            settings.insert(
+                SIZE_SETTING.to_owned(),
+                size.saturating_add(LETTER_OVERHEAD).to_string(),
+            );
+        }
+        let topic = Topic {
+            partitions: Some(1),
+            replication_factor: None,
+            settings,
+        };
+        self.create_topic(&Id::Topic(name.to_owned()), &topic);
+    }
+}
