@@ -6,6 +6,7 @@ use anyhow::Result;
 use ipnet::IpNet;
 use ottla_metadata::acl::{Acl, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD};
 use ottla_metadata::schemas::acl_name;
+use ottla_security::principal::EVERYBODY;
 
 use super::Parser;
 use crate::acl::words;
@@ -152,6 +153,12 @@ impl Parser<'_> {
     /// A principal with a type is taken as it stands, because an export has to name whatever the cluster holds.
     fn principal(&mut self, item: &Node) -> Result<String> {
         let text = item.text()?;
+        if text.ends_with('*') && ![WILDCARD, EVERYBODY].contains(&text) {
+            let warning = item.error(format!(
+                "users have no prefixes, so {text:?} matches only a user with a * in its name"
+            ));
+            self.declared.warnings.push(warning.to_string());
+        }
         if text.contains(':') {
             if !words::principal(text).is_ok_and(|it| it == text) {
                 let warning =

@@ -514,3 +514,11 @@ fn a_file_manages_no_acl_that_it_neither_declares_nor_owns() {
         assert_eq!(files.manages(&id), expected, "{text}");
     }
 }
+
+#[test]
+fn a_prefix_of_users_gets_a_warning() {
+    for (user, count) in [("m.*", 1), ("*", 0), ("User:*", 0)] {
+        let text = format!("acl = {{ deny = '{user}', operations = 'read', topic = 't' }}");
+        assert_eq!(read(&[&text]).unwrap().warnings.len(), count, "{user}");
+    }
+}
