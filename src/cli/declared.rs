@@ -15,4 +15,6 @@ mod parse;
 mod plan;
 mod render;
 mod settings;
+mod shown;
 mod state;
+mod usage;

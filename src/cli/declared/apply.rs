@@ -1,7 +1,6 @@
 //! `ottla diff` and `ottla apply`. Both print the same plan.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
@@ -9,16 +8,16 @@ use ottla_client::{Client, RETRY_BACKOFF};
 use ottla_config::share::{DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS};
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
-use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::execute::Executor;
 use super::observe::Cluster;
 use super::owned::Owned;
-use super::plan::{Action, Edit, Effect, Plan, Risk, plan};
-use super::state::{Declared, Id, Observed};
-use super::{files, settings};
-use crate::output::{Report, counted, joined, print, printable};
+use super::plan::{Action, Effect, Plan, Risk, plan};
+use super::shown::Shown;
+use super::state::{Declared, Observed};
+use super::{files, settings, usage};
+use crate::output::{counted, joined, print};
 use crate::reassign::Moving;
 use crate::registry::Location;
 use crate::stops::Stops;
@@ -75,7 +74,7 @@ pub(crate) async fn diff(input: &Input) -> Result<()> {
     let mut cluster = Cluster::open(&input.reporting.connect, &input.location)?;
     let found = cluster.observe(&declared).await?;
     let planned = plan(&declared, &found);
-    show(&planned, &declared, input)?;
+    show(&mut cluster.client, &planned, &declared, &found, input).await?;
     review_queues(&mut cluster.client, &declared, &found).await;
     if cluster.may_hide_resources().await {
         say("note: the result covers only the resources that you have permission to describe");
@@ -94,7 +93,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let mut cluster = Cluster::open(&input.reporting.connect, &input.location)?;
     let found = cluster.observe(&declared).await?;
     let planned = plan(&declared, &found);
-    show(&planned, &declared, input)?;
+    show(&mut cluster.client, &planned, &declared, &found, input).await?;
     note_unused_passwords(&declared, &found);
     note_new_queues(&declared, &found);
     review_queues(&mut cluster.client, &declared, &found).await;
@@ -113,7 +112,10 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         return Ok(());
     }
     if !options.yes {
-        confirm::ask("Apply this plan?", "nothing was changed")?;
+        confirm::ask(
+            &format!("Apply this plan to {}?", found.name),
+            "nothing was changed",
+        )?;
         // The answer may have taken longer than a broker keeps an idle connection.
         cluster = Cluster::open(&input.reporting.connect, &input.location)?;
         let current = plan(&declared, &cluster.observe(&declared).await?);
@@ -146,11 +148,21 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
 }
 
 /// Prints the plan. A closed pipe must not end these commands with the exit code 0, which would say that the cluster is up to date.
-fn show(planned: &Plan, declared: &Declared, input: &Input) -> Result<()> {
+async fn show(
+    client: &mut Client,
+    planned: &Plan,
+    declared: &Declared,
+    found: &Observed,
+    input: &Input,
+) -> Result<()> {
     for warning in &planned.warnings {
         say(&format!("warning: {warning}"));
     }
-    let printed = print(&Shown::new(planned, declared), input.reporting.format());
+    let usages = usage::of_deleted_topics(client, planned).await?;
+    let printed = print(
+        &Shown::new(planned, declared, &found.name, &usages),
+        input.reporting.format(),
+    );
     printed.map_err(|error| {
         anyhow::anyhow!("nothing was changed, because the plan could not be shown: {error:#}")
     })
@@ -281,81 +293,5 @@ async fn until_equal(cluster: &mut Cluster, declared: &Declared) -> Result<()> {
         );
         sleep(pause).await;
         pause *= 2;
-    }
-}
-
-#[derive(Serialize)]
-struct Shown<'a> {
-    changes: Vec<ShownStep<'a>>,
-    obstacles: &'a [String],
-}
-
-#[derive(Serialize)]
-struct ShownStep<'a> {
-    #[serde(skip)]
-    id: &'a Id,
-    action: Effect,
-    kind: &'static str,
-    name: String,
-    values: &'a [Edit],
-    /// The values of `--allow` that the change needs.
-    needs: Vec<Risk>,
-    declared_at: Option<&'a String>,
-}
-
-impl<'a> Shown<'a> {
-    fn new(planned: &'a Plan, declared: &'a Declared) -> Self {
-        let changes = planned.steps.iter().map(|step| ShownStep {
-            id: &step.id,
-            action: step.effect,
-            kind: step.id.kind(),
-            name: step.id.name(),
-            values: &step.edits,
-            needs: step.risks.iter().copied().collect(),
-            declared_at: declared.places.get(&step.id),
-        });
-        Self {
-            changes: changes.collect(),
-            obstacles: &planned.obstacles,
-        }
-    }
-}
-
-impl Report for Shown<'_> {
-    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        if self.changes.is_empty() && self.obstacles.is_empty() {
-            return writeln!(out, "no differences");
-        }
-        for step in &self.changes {
-            let sign = match step.action {
-                Effect::Create => '+',
-                Effect::Change => '~',
-                Effect::Delete => '-',
-            };
-            write!(out, "{sign} {}", printable(&step.id.to_string()))?;
-            if !step.needs.is_empty() {
-                write!(out, "  (needs --allow {})", joined(&step.needs))?;
-            }
-            writeln!(out)?;
-            for Edit { key, from, to } in step.values {
-                let shown = |value: Option<&str>| {
-                    value.map_or_else(
-                        || "(not set)".to_owned(),
-                        |it| settings::readable(step.id, key, it),
-                    )
-                };
-                let line = match step.action {
-                    Effect::Create => format!("{key}: {}", shown(to.as_deref())),
-                    Effect::Change => format!(
-                        "{key}: {} -> {}",
-                        shown(from.as_deref()),
-                        shown(to.as_deref())
-                    ),
-                    Effect::Delete => format!("{key}: {}", shown(from.as_deref())),
-                };
-                writeln!(out, "    {}", printable(&line))?;
-            }
-        }
-        Ok(())
     }
 }

@@ -5,7 +5,7 @@ mod subjects;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use ottla_client::{Client, ClientError, Topics};
 use ottla_config::security::AuthorizerConfig;
 use ottla_platform::collect::CollectTree as _;
@@ -16,11 +16,13 @@ use ottla_wire::messages::list_config_resources::ListConfigResourcesRequest;
 
 use super::owned::{self, Section};
 use super::settings;
-use super::state::{Caller, Declared, Id, Observed, Topic};
+use super::state::{Caller, ClusterName, Declared, Id, Observed, Topic};
 use crate::configs::{self, Kind};
 use crate::group::share;
 use crate::registry::{Location, Refusal, Registry};
 use crate::{Connect, access, acl, quota, reassign, topic, user};
+
+const NO_BROKER: &str = "the cluster lists no live broker";
 
 /// The connections to a cluster and to its schema registry.
 pub(super) struct Cluster {
@@ -62,7 +64,25 @@ impl Cluster {
     }
 
     pub(super) async fn observe(&mut self, files: &Declared) -> Result<Observed> {
-        let mut found = Observed::default();
+        let (id, metadata) = self.client.identified_metadata(Topics::NONE).await?;
+        let broker = metadata.brokers.values().next().context(NO_BROKER)?;
+        let name = ClusterName {
+            id,
+            address: broker.address.to_string(),
+        };
+        if let Some((place, wanted)) = files
+            .cluster_ids
+            .iter()
+            .find(|(_, wanted)| **wanted != name.id)
+        {
+            bail!(
+                "{place}: the files are for the cluster {wanted}, but this is {name}: check --bootstrap or the profile"
+            );
+        }
+        let mut found = Observed {
+            name,
+            ..Observed::default()
+        };
         for section in Section::ALL {
             if !files.owned.has(section) && !files.declares(section) {
                 continue;
@@ -146,9 +166,7 @@ impl Cluster {
 /// The id of a live broker, and a client that asks only that broker.
 async fn any_broker(client: &mut Client) -> Result<(String, Client)> {
     let mut brokers = client.metadata(Topics::NONE).await?.brokers;
-    let (id, broker) = brokers
-        .pop_first()
-        .context("the cluster lists no live broker")?;
+    let (id, broker) = brokers.pop_first().context(NO_BROKER)?;
     Ok((id.to_string(), client.only(broker.address)))
 }
 

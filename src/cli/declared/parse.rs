@@ -22,8 +22,18 @@ use crate::registry::Stored;
 
 pub(super) use self::acls::RESOURCES;
 
-const HEADINGS: [&str; 10] = [
-    "owns", "settings", "topic", "queue", "group", "user", "acl", "quota", "registry", "subject",
+const HEADINGS: [&str; 11] = [
+    "cluster-id",
+    "owns",
+    "settings",
+    "topic",
+    "queue",
+    "group",
+    "user",
+    "acl",
+    "quota",
+    "registry",
+    "subject",
 ];
 const QUOTA_PARTS: [&str; 6] = [
     "user",
@@ -103,6 +113,12 @@ impl Parser<'_> {
     fn section(&mut self, heading: &str, node: &Node) -> Result<()> {
         match heading {
             "owns" => Ok(()),
+            "cluster-id" => {
+                self.declared
+                    .cluster_ids
+                    .insert(node.place.clone(), node.text()?.to_owned());
+                Ok(())
+            }
             "settings" => self.cluster_settings(node),
             "registry" => self.subject(REGISTRY, node),
             "acl" | "quota" => node

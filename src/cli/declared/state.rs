@@ -141,6 +141,8 @@ pub(super) enum Password {
 /// The contents of the files.
 #[derive(Debug, Default)]
 pub(super) struct Declared {
+    /// The id of the only cluster that the files are for, by the place that says so.
+    pub(super) cluster_ids: BTreeMap<String, String>,
     pub(super) owned: Owned,
     pub(super) state: State,
     pub(super) passwords: BTreeMap<String, Password>,
@@ -181,9 +183,23 @@ impl Declared {
     }
 }
 
+#[derive(Debug, Default, Serialize)]
+pub(super) struct ClusterName {
+    pub(super) id: String,
+    /// The advertised address of its first broker.
+    pub(super) address: String,
+}
+
+impl std::fmt::Display for ClusterName {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "the cluster {} at {}", self.id, self.address)
+    }
+}
+
 /// The managed resources of a cluster, and the surroundings that a plan has to consider.
 #[derive(Debug, Default)]
 pub(super) struct Observed {
+    pub(super) name: ClusterName,
     pub(super) state: State,
     /// The values that guarded settings have when they are not set, as far as the cluster reports them.
     pub(super) inherited: BTreeMap<Id, Settings>,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use ottla_client::{Client, ClientError};
 use ottla_metadata::GROUP_TOPIC;
 use ottla_wire::messages::list_groups::ListGroupsRequest;
@@ -153,6 +153,41 @@ pub(crate) async fn queues(client: &mut Client) -> Result<Listing<String>> {
         entries,
         unavailable: listing.unavailable,
     })
+}
+
+/// The groups and queues that have a position in each topic. Fails if a coordinator does not answer.
+pub(crate) async fn readers_by_topic(
+    client: &mut Client,
+) -> Result<BTreeMap<String, BTreeSet<String>>> {
+    let ask = async |client: &Client, broker: i32| of_broker(client, broker, &[], &[]).await;
+    let listing = coordinators::list(client, GROUP_TOPIC, ask).await?;
+    ensure!(
+        listing.unavailable.is_empty(),
+        "a coordinator does not answer"
+    );
+    let mut offsets = BTreeMap::new();
+    let mut by_coordinator = BTreeMap::<_, Vec<_>>::new();
+    for one in listing.entries.into_iter().filter(|it| !it.is_bookmark()) {
+        if one.group_type == share::TYPE {
+            let partitions = share::partitions(client, &one.group).await?;
+            offsets.insert(one.group, share::start_offsets(&partitions));
+        } else {
+            by_coordinator
+                .entry(one.coordinator)
+                .or_default()
+                .push(one.group);
+        }
+    }
+    for (broker, groups) in by_coordinator {
+        offsets.extend(client.broker(broker)?.committed(&groups).await?);
+    }
+    let mut readers = BTreeMap::<_, BTreeSet<_>>::new();
+    for (group, partitions) in offsets {
+        for (topic, _) in partitions.into_keys() {
+            readers.entry(topic).or_default().insert(group.clone());
+        }
+    }
+    Ok(readers)
 }
 
 async fn of_broker(

@@ -349,3 +349,32 @@ fn a_declared_queue_takes_the_words_of_queue_create() {
     lab.try_run("apply - --dry-run", "queue.renamed.topic = 'mail'")
         .assert_said(0, &["oldest job of mail"]);
 }
+
+#[test]
+fn a_plan_names_its_cluster_and_what_a_deletion_takes() {
+    let lab = Lab::with(super::GROUPS);
+    lab.run("produce orders", "a\nb\n");
+    lab.run("consume orders --group billing --from-beginning -n 1", "");
+    lab.run("queue create packers --topic orders", "");
+    let file = "topic.orders.absent = true\ntopic.new = {}";
+    let plan = lab.try_run("diff -", file).stdout();
+    let totals = "1 to create, 0 to change and 1 to delete in the cluster ";
+    assert!(
+        plan.contains("records: 2, size: ") && plan.contains("B, readers: billing, packers"),
+        "{plan}"
+    );
+    let id = plan
+        .split_once(totals)
+        .unwrap()
+        .1
+        .split(' ')
+        .next()
+        .unwrap();
+    assert_eq!(
+        lab.try_run("diff -", &format!("cluster-id = '{id}'\n{file}"))
+            .code(),
+        10
+    );
+    lab.try_run("apply - --yes", "cluster-id = 'staging'\n[topic.new]")
+        .assert_said(1, &["for the cluster staging", id]);
+}
