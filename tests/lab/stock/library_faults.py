@@ -5,6 +5,7 @@ Each has a row in "Known faults of client libraries" in docs/works-with.md. Befo
 
 import math
 
+from lab.stock.draw import IDEMPOTENT
 from lab.stock.history import History, Producer, Record
 from lab.stock.judge import Violation, pending_until
 
@@ -14,6 +15,12 @@ def call_timeout_s(producer: Producer) -> float:
     if producer.library == "kafka-python" and producer.settings.transactional_id is not None:
         return 20
     return math.inf
+
+
+def never_sends_again(producer: Producer) -> bool:
+    """kafka-python gets no new producer id after a retried batch has expired."""
+    is_affected = producer.library == "kafka-python" and producer.settings == IDEMPOTENT
+    return is_affected and any("Expiring" in error for error in producer.errors)
 
 
 def explanation(violation: Violation, history: History) -> str | None:
