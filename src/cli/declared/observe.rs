@@ -19,10 +19,12 @@ use super::settings;
 use super::state::{Caller, ClusterName, Declared, Id, Observed, Topic};
 use crate::configs::{self, Kind};
 use crate::group::share;
+use crate::queue::SIZE_SETTING;
 use crate::registry::{Location, Refusal, Registry};
 use crate::{Connect, access, acl, quota, reassign, topic, user};
 
 const NO_BROKER: &str = "the cluster lists no live broker";
+const DEFAULT_SIZE_SETTING: &str = "message.max.bytes";
 
 /// The connections to a cluster and to its schema registry.
 pub(super) struct Cluster {
@@ -190,6 +192,15 @@ async fn cluster_settings(
 
 async fn topics(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
     let mut metadata = client.metadata(Topics::All).await?;
+    let exists = |name: &String| metadata.topics.contains_key(name);
+    if !files.dead_letter_topics.iter().all(exists) {
+        for name in files.state.queue_topics.values().flatten() {
+            let limit = size_limit(client, files, name, exists(name)).await?;
+            found
+                .job_size_limits
+                .extend(limit.map(|it| (name.clone(), it)));
+        }
+    }
     metadata.topics.retain(|name, topic| {
         !topic.is_internal && !owned::is_internal(name) && files.manages(&Id::Topic(name.clone()))
     });
@@ -230,6 +241,28 @@ async fn topics(client: &mut Client, files: &Declared, found: &mut Observed) -> 
         found.state.topics.insert(name, topic);
     }
     Ok(())
+}
+
+/// Returns `None` for a new topic if the brokers' default cannot be read, which needs a permission on the cluster.
+async fn size_limit(
+    client: &mut Client,
+    files: &Declared,
+    topic: &str,
+    exists: bool,
+) -> Result<Option<String>> {
+    let value = |entries: Vec<configs::Entry>, key: &str| {
+        entries.into_iter().find(|it| it.key == key)?.value
+    };
+    if exists {
+        let entries = configs::entries(client, Kind::Topic, topic).await?;
+        return Ok(value(entries, SIZE_SETTING));
+    }
+    if let Some(declared) = files.state.settings.get(DEFAULT_SIZE_SETTING) {
+        return Ok(Some(declared.clone()));
+    }
+    let (name, mut broker) = any_broker(client).await?;
+    let entries = configs::entries(&mut broker, Kind::Broker, &name).await;
+    Ok(entries.ok().and_then(|it| value(it, DEFAULT_SIZE_SETTING)))
 }
 
 async fn groups(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {

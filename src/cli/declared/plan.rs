@@ -256,7 +256,11 @@ impl Planner<'_> {
             _ => Step::new(id, Effect::Change, Action::Configure),
         };
         let none = Settings::new();
-        self.add_if_edited(step.editing_all(found.unwrap_or(&none), wanted.unwrap_or(&none)));
+        let mut step = step.editing_all(found.unwrap_or(&none), wanted.unwrap_or(&none));
+        if wanted.is_some() && step.edits.iter().any(risk::drops_failed_jobs) {
+            step = step.risking(Risk::ShorterRetention);
+        }
+        self.add_if_edited(step);
     }
 
     fn topic(&mut self, id: &Id, found: Option<&Topic>, wanted: &Topic) {

@@ -204,6 +204,8 @@ pub(super) struct Observed {
     /// The values that guarded settings have when they are not set, as far as the cluster reports them.
     pub(super) inherited: BTreeMap<Id, Settings>,
     pub(super) restorable_topics: BTreeSet<String>,
+    /// The `max.message.bytes` that each topic of a queue has or will inherit. Read only if a dead-letter topic is missing.
+    pub(super) job_size_limits: BTreeMap<String, String>,
     pub(super) foreign_acls: Vec<Acl>,
     pub(super) foreign_subjects: BTreeMap<String, Subject>,
     /// The mode of the whole registry, unless it is READWRITE.

@@ -348,6 +348,20 @@ fn a_declared_queue_takes_the_words_of_queue_create() {
     );
     lab.try_run("apply - --dry-run", "queue.renamed.topic = 'mail'")
         .assert_said(0, &["oldest job of mail"]);
+    lab.try_run("apply - --yes --keep-undeclared", plain)
+        .assert_said(1, &["--allow shorter-retention"]);
+}
+
+#[test]
+fn an_implied_dead_letter_topic_has_room_for_the_largest_job() {
+    let lab = Lab::with(super::GROUPS);
+    lab.run("topic create old -c max.message.bytes=5000000", "");
+    for (topic, size) in [("old", "5001024"), ("new", "1049612")] {
+        let file =
+            format!("[topic.new]\n[queue.{topic}]\ntopic = '{topic}'\ndead-letter-topic = 'dlq.q'");
+        let plan = lab.run("apply - --dry-run", &file);
+        assert!(plan.contains(size), "{plan}");
+    }
 }
 
 #[test]

@@ -11,6 +11,7 @@ impl Planner<'_> {
         let id = Id::Group(name.to_owned());
         if self.files.manages(&Id::Topic(topic.to_owned()))
             && !self.files.state.topics.contains_key(topic)
+            && !self.files.dead_letter_topics.contains(topic)
         {
             self.refuse(&id, &format!("no file declares its topic {topic}"));
         }
@@ -34,14 +35,13 @@ impl Planner<'_> {
         let topics = queues
             .filter_map(|(queue, _)| wanted.queue_topics.get(queue))
             .flatten();
-        let job_sizes = topics.filter_map(|it| {
-            wanted
+        let job_sizes = topics.filter_map(|name| {
+            let declared = wanted
                 .topics
-                .get(it)?
-                .settings
-                .get(SIZE_SETTING)?
-                .parse::<i32>()
-                .ok()
+                .get(name)
+                .and_then(|it| it.settings.get(SIZE_SETTING));
+            let size = declared.or_else(|| self.cluster.job_size_limits.get(name))?;
+            size.parse::<i32>().ok()
         });
         let mut settings = Settings::from(
             LETTER_TOPIC_SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())),

@@ -1,10 +1,12 @@
 //! The changes that `ottla apply` makes only with `--allow`.
 
 use clap::ValueEnum;
+use ottla_config::share::DEAD_LETTER_TOPIC;
 use ottla_metadata::mirror::DELETE_PROTECTION;
 
 use super::Edit;
 use crate::declared::settings::{self, Sooner};
+use crate::queue::COPIES_RECORD;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -13,7 +15,7 @@ pub(in crate::declared) enum Risk {
     DeleteTopics,
     /// Delete users, ACLs that allow, quotas, schemas, and the settings of queues and groups
     Delete,
-    /// Let records go sooner: lower a retention, a compaction lag or a segment size, or turn tiering or backups off
+    /// Let records go sooner: lower a retention, a compaction lag or a segment size, or turn tiering, backups or dead letters off
     ShorterRetention,
     /// Change cleanup.policy
     CleanupPolicy,
@@ -53,6 +55,16 @@ pub(super) fn of_edit(edit: &Edit, inherited: Option<&str>) -> Option<Risk> {
         Sooner::Becoming(value) => after == Some(value),
     };
     is_sooner.then_some(Risk::ShorterRetention)
+}
+
+/// Whether a queue stops keeping its failed jobs.
+pub(super) fn drops_failed_jobs(edit: &Edit) -> bool {
+    let keeps = |value: Option<&str>| match edit.key.as_str() {
+        DEAD_LETTER_TOPIC => value.is_some_and(|it| !it.is_empty()),
+        COPIES_RECORD => value == Some("true"),
+        _ => false,
+    };
+    keeps(edit.from.as_deref()) && !keeps(edit.to.as_deref())
 }
 
 /// A negative value means no limit.

@@ -183,6 +183,12 @@ fn only_the_direction_that_lets_records_go_sooner_needs_consent() {
             "CreateTime",
         ),
         ("topic.t.backup.exclude", "false", "true"),
+        ("queue.q.errors.deadletterqueue.topic.name", "dlq.q", ""),
+        (
+            "queue.q.errors.deadletterqueue.copy.record.enable",
+            "true",
+            "false",
+        ),
         ("settings.delete.topic.retention.free.percent", "5", "20"),
     ] {
         let needs_consent = |from, to| {
