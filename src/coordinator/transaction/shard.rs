@@ -102,6 +102,8 @@ pub struct Shard {
     expiration: Duration,
     /// The transactional ids whose latest replayed record has the state `Prepare`. `start` requests their markers again.
     prepared: BTreeSet<TransactionalId>,
+    /// The ids whose next transaction a read-only cluster has kept from beginning. librdkafka aborts it when its records time out.
+    unopened: BTreeSet<TransactionalId>,
     /// The records for the next batch.
     open: Vec<Record>,
     next_batch_bytes: usize,
@@ -254,6 +256,14 @@ impl Shard {
         actions: &mut Vec<Action>,
     ) {
         let step = self.decide_operation(cx, &id, &operation);
+        if let (Err(TxnError::ReadOnly), Operation::Add(add, _)) = (&step, &operation)
+            && self
+                .all
+                .get(&id)
+                .is_some_and(|it| it.producer == add.producer)
+        {
+            self.unopened.insert(id.clone());
+        }
         let response = match step.and_then(|step| self.check_write_limits(cx, &id, step)) {
             Ok(Step::Answer(answer)) => Ok(answer),
             Ok(Step::Write(next, answer)) => {
@@ -311,6 +321,9 @@ impl Shard {
             }
             Operation::Add(add, version) => of_producer?.add(add, *version, cx.wall),
             Operation::Verify(verify) => of_producer?.verify(verify),
+            Operation::End(end) if !end.is_commit && self.unopened.contains(id) => {
+                of_producer?.abort_unopened(end, cx.wall)
+            }
             Operation::End(end) => of_producer?.end(end, cx.wall),
             Operation::Describe => {
                 let known = known.ok_or(TxnError::NotFound)?;
@@ -384,6 +397,9 @@ impl Shard {
         // Do not recompute the deadline while a transaction stays open, so that a jump of the wall clock cannot move the timeout.
         let is_open =
             |it: &Option<Transaction>| it.as_ref().is_some_and(|it| it.state == State::Ongoing);
+        if value.is_none() || is_open(&value) {
+            self.unopened.remove(id);
+        }
         if !(is_open(&before) && is_open(&value)) {
             let next = value
                 .as_ref()

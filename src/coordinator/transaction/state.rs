@@ -305,6 +305,22 @@ impl Transaction {
         Ok(Step::Write(next, answer))
     }
 
+    /// Aborts a transaction that the producer has tried to begin in vain. Version 2 always allows that.
+    pub(super) fn abort_unopened(&self, end: &End, now: WallMillis) -> Result<Step, TxnError> {
+        match (end.version, self.state) {
+            (TxnVersion::V1, State::Prepare { .. }) => Ok(Step::Wait(None)),
+            (TxnVersion::V1, State::Empty | State::Complete { .. }) => {
+                self.check_producer(end.producer)?;
+                let next = Self {
+                    version: TxnVersion::V1,
+                    ..self.with_state(State::Complete { is_commit: false }, now)
+                };
+                Ok(Step::Write(next, Answer::Producer(self.producer)))
+            }
+            _ => self.end(end, now),
+        }
+    }
+
     fn end_with_epoch_bump(&self, end: &End, now: WallMillis) -> Result<Step, TxnError> {
         if let Some(outcome) = self
             .ended_with_commit()

@@ -630,6 +630,27 @@ fn x7_in_a_read_only_cluster_a_transaction_can_end_but_not_begin() {
     }
 }
 
+/// After a pause of a minute, librdkafka's abort got an error that is fatal for it.
+#[test]
+fn a_transaction_that_could_not_begin_can_be_aborted_but_a_committed_one_cannot() {
+    let mut world = TestCoordinator::with_producer_at_epoch(0);
+    let begin = || add_partition_request(producer(0));
+    let end = |is_commit| end_txn_request(producer(0), is_commit, V1);
+    for is_still_read_only in [true, false] {
+        world.image = MetadataImage::default();
+        world.send_and_get_response(begin()).unwrap();
+        world.send_and_get_response(end(true)).unwrap();
+        world.write_markers();
+        make_read_only(&mut world.image);
+        assert_eq!(world.send_and_get_response(end(false)), Err(InvalidState));
+        world.send_and_get_response(begin()).unwrap_err();
+        if !is_still_read_only {
+            world.image = MetadataImage::default();
+        }
+        world.send_and_get_response(end(false)).unwrap();
+    }
+}
+
 /// An overlooked producer was told that its transaction had committed, although the failover had aborted its records.
 #[test]
 fn x7_a_standby_aborts_open_transactions_and_confirms_no_commit() {
