@@ -12,7 +12,9 @@ use ottla_client::{Client, ClientError, Topics};
 use ottla_config::share::TAKES_DEAD_LETTERS;
 use ottla_wire::error_code::ErrorCode;
 
-pub(crate) use self::create::{LETTER_OVERHEAD, LETTER_TOPIC_SETTINGS, SIZE_SETTING};
+pub(crate) use self::create::{
+    LETTER_OVERHEAD, LETTER_TOPIC_SETTINGS, SIZE_SETTING, required_prefix,
+};
 use crate::configs::{self, Kind};
 use crate::group::redrive;
 use crate::say;
@@ -20,6 +22,8 @@ use crate::say;
 pub(crate) const LOCK: &str = "share.record.lock.duration.ms";
 pub(crate) const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
 pub(crate) const RETRY_DELAY: &str = "share.retry.delay.ms";
+pub(crate) const NEEDED_BY_QUEUES: &str = "is a dead-letter topic; without it, the rejected jobs of its \
+    queues pile up until deliveries stop";
 pub(crate) const COPIES_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
 
 #[derive(Debug, clap::Subcommand)]

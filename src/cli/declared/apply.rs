@@ -259,9 +259,8 @@ async fn review_queues(client: &mut Client, declared: &Declared, found: &Observe
             continue;
         };
         let Some(topic) = declared.state.topics.get(name) else {
-            let is_created = declared.dead_letter_topics.contains(name)
-                && !found.state.topics.contains_key(name);
-            if !is_created || !name.starts_with("dlq.") {
+            let has_valid_name = found.dead_letter_prefix.is_some() || name.starts_with("dlq.");
+            if !declared.dead_letter_topics.contains(name) || !has_valid_name {
                 queue::review_dead_letter_topic(client, name).await;
             }
             continue;

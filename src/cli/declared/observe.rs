@@ -19,7 +19,7 @@ use super::settings;
 use super::state::{Caller, ClusterName, Declared, Id, Observed, Topic};
 use crate::configs::{self, Kind};
 use crate::group::share;
-use crate::queue::SIZE_SETTING;
+use crate::queue::{SIZE_SETTING, required_prefix};
 use crate::registry::{Location, Refusal, Registry};
 use crate::{Connect, access, acl, quota, reassign, topic, user};
 
@@ -192,6 +192,9 @@ async fn cluster_settings(
 
 async fn topics(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
     let mut metadata = client.metadata(Topics::All).await?;
+    if !files.dead_letter_topics.is_empty() {
+        found.dead_letter_prefix = required_prefix(client).await?;
+    }
     let exists = |name: &String| metadata.topics.contains_key(name);
     if !files.dead_letter_topics.iter().all(exists) {
         for name in files.state.queue_topics.values().flatten() {

@@ -11,7 +11,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_config::share::DEAD_LETTER_TOPIC;
+use ottla_config::share::{DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS};
 use ottla_config::topic_keys;
 use ottla_metadata::credential::ScramHash;
 use ottla_metadata::mirror::DELETE_PROTECTION;
@@ -20,6 +20,7 @@ use serde::Serialize;
 
 pub(super) use self::risk::Risk;
 use super::state::{Declared, Id, Observed, Settings, Topic, Version};
+use crate::queue::NEEDED_BY_QUEUES;
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Plan {
@@ -153,8 +154,9 @@ pub(super) fn plan(files: &Declared, cluster: &Observed) -> Plan {
         files.dead_letter_topics.contains(name) && !files.names(&Id::Topic(name.clone()))
     };
     for name in &files.dead_letter_topics {
-        if is_only_implied(name) && !found.topics.contains_key(name) {
-            planner.create_dead_letter_topic(name);
+        planner.check_dead_letter_name(name);
+        if is_only_implied(name) {
+            planner.dead_letter_topic(name);
         }
     }
     planner.schemas();
@@ -332,6 +334,13 @@ impl Planner<'_> {
             |values: &Settings| values.get(DEAD_LETTER_TOPIC).is_some_and(|it| it == name);
         if self.files.state.groups.values().any(is_target) {
             self.refuse(&id, &format!("it would be deleted, but a declared queue sends its dead letters there: {way_to_keep}"));
+        }
+        if found
+            .settings
+            .get(TAKES_DEAD_LETTERS)
+            .is_some_and(|it| it == "true")
+        {
+            self.warn(&id, &format!("it {NEEDED_BY_QUEUES}"));
         }
         self.add(Step::new(&id, Effect::Delete, Action::DeleteTopic).risking(Risk::DeleteTopics));
     }

@@ -1,6 +1,7 @@
 //! The values of settings: their canonical text, their text for people, and which settings protect records. Pure.
 
 use ottla_config::key::{self, ConfigKey, ValueError};
+use ottla_config::share::TAKES_DEAD_LETTERS;
 use ottla_config::{broker_keys, group_keys, topic_keys};
 use ottla_metadata::remote::{BACKUP_EXCLUDE, TIERING};
 
@@ -108,7 +109,7 @@ pub(super) fn lets_records_go(name: &str) -> Option<Sooner> {
         "delete.topic.retention.free.percent" => Some(Sooner::Higher),
         // A producer's timestamps can be older than the retention.
         "message.timestamp.type" => Some(Sooner::Leaving("LogAppendTime")),
-        TIERING => Some(Sooner::Leaving("true")),
+        TIERING | TAKES_DEAD_LETTERS => Some(Sooner::Leaving("true")),
         BACKUP_EXCLUDE => Some(Sooner::Becoming("true")),
         _ => None,
     }

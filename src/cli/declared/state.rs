@@ -146,7 +146,7 @@ pub(super) struct Declared {
     pub(super) owned: Owned,
     pub(super) state: State,
     pub(super) passwords: BTreeMap<String, Password>,
-    /// The topics that queues name as their `dead-letter-topic`. One that no file declares is created, and otherwise left alone.
+    /// The topics that queues name as their `dead-letter-topic`. One that no file declares is created, or made to accept letters.
     pub(super) dead_letter_topics: BTreeSet<String>,
     /// The file and the line of each resource. One that `state` lacks is declared as absent.
     pub(super) places: BTreeMap<Id, String>,
@@ -206,6 +206,8 @@ pub(super) struct Observed {
     pub(super) restorable_topics: BTreeSet<String>,
     /// The `max.message.bytes` that each topic of a queue has or will inherit. Read only if a dead-letter topic is missing.
     pub(super) job_size_limits: BTreeMap<String, String>,
+    /// What the brokers require of a dead-letter topic's name, if that is known.
+    pub(super) dead_letter_prefix: Option<String>,
     pub(super) foreign_acls: Vec<Acl>,
     pub(super) foreign_subjects: BTreeMap<String, Subject>,
     /// The mode of the whole registry, unless it is READWRITE.

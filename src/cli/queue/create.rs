@@ -370,7 +370,7 @@ async fn plan_dead_letters(
 }
 
 /// The prefix that the brokers require of a dead-letter topic, or `None` if the user may not read their settings.
-async fn required_prefix(client: &mut Client) -> Result<Option<String>> {
+pub(crate) async fn required_prefix(client: &mut Client) -> Result<Option<String>> {
     let metadata = client.metadata(Topics::NONE).await?;
     let brokers: Vec<_> = metadata.brokers.keys().map(i32::to_string).collect();
     let mut found = configs::readable(client, Kind::Broker, &brokers, &[PREFIX_SETTING]).await?;

@@ -15,6 +15,7 @@ use super::selection::{Internal, NoMatch, matching};
 use super::{Outcomes, deleted};
 use crate::configs::{self, Kind};
 use crate::dry_run::DryRun;
+use crate::queue::NEEDED_BY_QUEUES;
 use crate::{Reporting, confirm, mirror, say};
 
 #[derive(Debug, clap::Args)]
@@ -92,9 +93,7 @@ async fn warn_of_dead_letters(client: &mut Client, names: &[String]) -> Result<(
     let found = configs::readable(client, Kind::Topic, names, &[TAKES_DEAD_LETTERS]).await?;
     for (topic, value) in found.values {
         if value == "true" {
-            say(&format!(
-                "warning: {topic} is a dead-letter topic; without it, the rejected jobs of its queues pile up until deliveries stop"
-            ));
+            say(&format!("warning: {topic} {NEEDED_BY_QUEUES}"));
         }
     }
     Ok(())

@@ -353,6 +353,19 @@ fn a_declared_queue_takes_the_words_of_queue_create() {
 }
 
 #[test]
+fn apply_leaves_no_queue_with_a_topic_that_refuses_its_letters() {
+    let lab = Lab::with(super::GROUPS);
+    lab.try_run("apply - --yes", "queue.q.dead-letter-topic = 'failed'")
+        .assert_said(1, &["use dlq.failed"]);
+    lab.run("topic create dlq.q", "");
+    lab.run("apply - --yes", "queue.q.dead-letter-topic = 'dlq.q'");
+    lab.try_run("apply - --yes", "[topic.'dlq.q']")
+        .assert_said(1, &["--allow shorter-retention"]);
+    lab.try_run("apply - --yes", "topic.'dlq.q'.absent = true")
+        .assert_said(1, &["is a dead-letter topic"]);
+}
+
+#[test]
 fn an_implied_dead_letter_topic_has_room_for_the_largest_job() {
     let lab = Lab::with(super::GROUPS);
     lab.run("topic create old -c max.message.bytes=5000000", "");

@@ -1,6 +1,6 @@
 //! Plans what a queue needs beside its settings.
 
-use ottla_config::share::DEAD_LETTER_TOPIC;
+use ottla_config::share::{DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS};
 
 use super::{Action, Effect, Planner, Step};
 use crate::declared::state::{Id, Settings, Topic};
@@ -25,8 +25,29 @@ impl Planner<'_> {
         }
     }
 
+    pub(super) fn check_dead_letter_name(&mut self, name: &str) {
+        if let Some(prefix) = &self.cluster.dead_letter_prefix
+            && !name.starts_with(prefix)
+        {
+            let reason = format!(
+                "the name of a dead-letter topic must start with `{prefix}`: use {prefix}{name}"
+            );
+            self.refuse(&Id::Topic(name.to_owned()), &reason);
+        }
+    }
+
+    /// Makes sure that a topic which no file declares exists and accepts dead letters.
+    pub(super) fn dead_letter_topic(&mut self, name: &str) {
+        let Some(found) = self.cluster.state.topics.get(name) else {
+            return self.create_dead_letter_topic(name);
+        };
+        let mut wanted = found.settings.clone();
+        wanted.insert(TAKES_DEAD_LETTERS.to_owned(), "true".to_owned());
+        self.configure(&Id::Topic(name.to_owned()), &found.settings, &wanted);
+    }
+
     /// The topic gets the settings that `ottla queue create` would give it.
-    pub(super) fn create_dead_letter_topic(&mut self, name: &str) {
+    fn create_dead_letter_topic(&mut self, name: &str) {
         let wanted = &self.files.state;
         let queues = wanted
             .groups

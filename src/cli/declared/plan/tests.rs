@@ -183,6 +183,11 @@ fn only_the_direction_that_lets_records_go_sooner_needs_consent() {
             "CreateTime",
         ),
         ("topic.t.backup.exclude", "false", "true"),
+        (
+            "topic.t.errors.deadletterqueue.group.enable",
+            "true",
+            "false",
+        ),
         ("queue.q.errors.deadletterqueue.topic.name", "dlq.q", ""),
         (
             "queue.q.errors.deadletterqueue.copy.record.enable",
