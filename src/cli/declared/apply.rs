@@ -244,7 +244,7 @@ async fn review_queues(client: &mut Client, declared: &Declared, found: &Observe
         };
         for topic in started.difference(wanted) {
             say(&format!(
-                "warning: queue {name} also has the topic {topic}; {}",
+                "warning: queue {name} also has the topic {topic}. To keep it, add it to topics; {}, with its position",
                 queue::how_to_remove(name, topic)
             ));
         }
@@ -283,7 +283,7 @@ async fn until_equal(cluster: &mut Cluster, declared: &Declared) -> Result<()> {
     let mut pause = RETRY_BACKOFF;
     loop {
         let rest = plan(declared, &cluster.observe(declared).await?);
-        if rest == Plan::default() {
+        if rest.steps.is_empty() && rest.obstacles.is_empty() {
             return Ok(());
         }
         ensure!(

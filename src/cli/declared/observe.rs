@@ -75,10 +75,12 @@ impl Cluster {
         if let Some((place, wanted)) = files
             .cluster_ids
             .iter()
-            .find(|(_, wanted)| **wanted != name.id)
+            .find(|(_, wanted)| !wanted.contains(&name.id))
         {
             bail!(
-                "{place}: the files are for the cluster {wanted}, but this is {name}: check --bootstrap or the profile"
+                "{place}: the files are for the cluster {}, but this is {name}: check --bootstrap or the profile, or list both ids if \
+                 you have switched to a standby",
+                wanted.join(" or ")
             );
         }
         let mut found = Observed {

@@ -114,9 +114,14 @@ impl Parser<'_> {
         match heading {
             "owns" => Ok(()),
             "cluster-id" => {
-                self.declared
+                let ids = self
+                    .declared
                     .cluster_ids
-                    .insert(node.place.clone(), node.text()?.to_owned());
+                    .entry(node.place.clone())
+                    .or_default();
+                for item in node.items() {
+                    ids.push(item.text()?.to_owned());
+                }
                 Ok(())
             }
             "settings" => self.cluster_settings(node),
@@ -180,8 +185,8 @@ impl Parser<'_> {
             )));
         }
         Err(node.error(format!(
-            "the files do not own this: check the name, or remove {0} from [owns], so that the files manage exactly the {0} that they \
-             declare",
+            "the files do not own this, because an [owns] in one of them lists {0} without {name}: check the name, apply each team's \
+             files separately, or remove {0} from [owns], so that the files manage exactly the {0} that they declare",
             section.name()
         )))
     }

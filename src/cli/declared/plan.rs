@@ -161,6 +161,9 @@ pub(super) fn plan(files: &Declared, cluster: &Observed) -> Plan {
     }
     planner.schemas();
     for name in keys(&found.groups, &wanted.groups) {
+        if !wanted.groups.contains_key(name) {
+            planner.warn(&Id::Group(name.clone()), "only its settings are deleted, so it keeps its position and goes on with the defaults");
+        }
         planner.replace(
             &Id::Group(name.clone()),
             found.groups.get(name),

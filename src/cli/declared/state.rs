@@ -141,8 +141,8 @@ pub(super) enum Password {
 /// The contents of the files.
 #[derive(Debug, Default)]
 pub(super) struct Declared {
-    /// The id of the only cluster that the files are for, by the place that says so.
-    pub(super) cluster_ids: BTreeMap<String, String>,
+    /// The ids of the only clusters that the files are for, by the place that says so.
+    pub(super) cluster_ids: BTreeMap<String, Vec<String>>,
     pub(super) owned: Owned,
     pub(super) state: State,
     pub(super) passwords: BTreeMap<String, Password>,

@@ -398,8 +398,11 @@ fn a_plan_names_its_cluster_and_what_a_deletion_takes() {
         .next()
         .unwrap();
     assert_eq!(
-        lab.try_run("diff -", &format!("cluster-id = '{id}'\n{file}"))
-            .code(),
+        lab.try_run(
+            "diff -",
+            &format!("cluster-id = ['standby', '{id}']\n{file}")
+        )
+        .code(),
         10
     );
     lab.try_run("apply - --yes", "cluster-id = 'staging'\n[topic.new]")

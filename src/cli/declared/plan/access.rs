@@ -63,7 +63,7 @@ impl Planner<'_> {
             .and_then(principal::user_name)
             == Some(name)
         {
-            self.refuse(&id, "the plan would remove your own login: declare the user, or apply the files as another user");
+            self.refuse(&id, "the plan would remove your own login: declare the user without absent, or apply the files as another user");
         }
         let effect = if wanted.is_empty() {
             Effect::Delete

@@ -18,7 +18,13 @@ impl Planner<'_> {
         let started = self.cluster.state.queue_topics.get(name);
         if started.is_none_or(|topics| !topics.contains(topic)) {
             if !self.new_topics.values().any(|it| it == topic) {
-                self.warn(&id, &format!("it starts at the oldest job of {topic}, even if a queue of another name has finished it"));
+                self.warn(
+                    &id,
+                    &format!(
+                        "unless it has a position there, it starts at the oldest job of {topic}, \
+                     even if a queue of another name has finished it"
+                    ),
+                );
             }
             let step = Step::new(&id, Effect::Change, Action::StartQueue(topic.to_owned()));
             self.add(step.editing("topic", None, Some(topic)));
