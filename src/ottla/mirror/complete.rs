@@ -30,6 +30,7 @@ impl Gaps {
             for one in &topic.partitions {
                 let mut add = |is_lasting, reason, offsets: Option<(i64, i64)>| {
                     let offsets = offsets
+                        .filter(|(start, end)| start < end)
                         .map(|(start, end)| format!(" (offsets {start} to {})", end - 1))
                         .unwrap_or_default();
                     found
