@@ -398,7 +398,7 @@ pub struct Addition {
     /// The mirror's history, if it changes.
     pub history: Option<MirrorHistory>,
     /// The ids of the topics to delete, but to keep restorable even if the cluster normally purges deleted topics at once. They are deleted
-    /// before the change creates or updates any topic. [`MirrorChange::follows_deletions`] is the exception.
+    /// before the change creates or updates any topic. If [`MirrorChange::follows_deletions`], they are deleted like any other topic.
     pub keep: Vec<[u8; 16]>,
     /// The time at which the topics in `keep` are deleted, in milliseconds since 1970.
     pub now_ms: i64,

@@ -368,7 +368,7 @@ fn order_guard(cx: &Context, replica: &Replica, batch: &[u8]) -> Option<OrderGua
     OrderGuard::new(replica, batch)
 }
 
-/// This happens just before the append, so that the batches' guards report the failure.
+/// Refuses all remaining batches. It runs just before the append, so that their order guards report the failure.
 fn refuse_as_read_only(cx: &Context, plan: &mut ResolvedRequest) {
     for part in plan.parts.iter_mut().filter(|it| it.target.is_ok()) {
         let code = read_only::write_error(cx, part.sequence_in_transaction.is_some());

@@ -168,7 +168,8 @@ async fn show(
     })
 }
 
-/// A flag that enters a pipeline stays there, so it is advised only for changes that a file asks for by name.
+/// Fails unless `--allow` covers the plan. The error does not suggest that flag for undeclared resources, because in a CI script it
+/// would also permit all later deletions.
 fn check_consent(planned: &Plan, declared: &Declared, allowed: &[Risk]) -> Result<()> {
     let is_missing = |risk: &&Risk| !allowed.contains(risk);
     let blocked = planned

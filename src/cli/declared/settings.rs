@@ -92,7 +92,7 @@ pub(super) enum Sooner {
     Becoming(&'static str),
 }
 
-/// `name` is a setting of a topic or of the brokers.
+/// Which change of this topic or broker setting lets records be deleted sooner, if any.
 pub(super) fn lets_records_go(name: &str) -> Option<Sooner> {
     let of_topics = topic_keys::TOPIC_KEYS
         .iter()

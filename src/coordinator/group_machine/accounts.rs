@@ -44,7 +44,7 @@ impl RecentSizes {
     fn note(&mut self, footprint: &GroupSizeAndState, has_loaded: bool) {
         let previous = self.current;
         self.current = footprint.member_count + footprint.pending_count;
-        // A coordinator that loads an empty group may not know its size. It had work for one member for each offset.
+        // A coordinator that loads an empty group may not know its size. It assumes one member for each committed offset.
         let guess = if has_loaded {
             0
         } else {

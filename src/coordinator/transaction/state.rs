@@ -305,7 +305,7 @@ impl Transaction {
         Ok(Step::Write(next, answer))
     }
 
-    /// Aborts a transaction that the producer has tried to begin in vain. Version 2 always allows that.
+    /// Aborts a transaction whose start the coordinator has refused. Version 2 always allows that.
     pub(super) fn abort_unopened(&self, end: &End, now: WallMillis) -> Result<Step, TxnError> {
         match (end.version, self.state) {
             (TxnVersion::V1, State::Prepare { .. }) => Ok(Step::Wait(None)),

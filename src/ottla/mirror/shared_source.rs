@@ -1,4 +1,4 @@
-//! Lets the many short orders of one verification use the same connections to the source.
+//! Lets the many short requests of one verification use the same connections to the source.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

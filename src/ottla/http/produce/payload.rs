@@ -27,11 +27,11 @@ pub(super) struct Payload {
     pub(super) is_gzip: bool,
 }
 
-/// The measures of a body without its compression.
+/// The size of a body after decompression.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Extent {
     pub(super) bytes: usize,
-    /// Each record of a batch begins with one.
+    /// The number of `{` characters, which is an upper bound for the number of records in a batch.
     braces: usize,
 }
 
