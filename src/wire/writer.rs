@@ -4,7 +4,7 @@
 //! long, a null in a version that has none) is kept, and `finish` returns it instead of bytes.
 //! What is written is a sequence of pieces, so that records can be sent from where they are.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use crate::{
     Uuid,
@@ -66,10 +66,10 @@ impl Segments {
 /// Collects a message. The message says which kind of version it writes, as for `Reader`.
 #[derive(Debug, Default)]
 pub struct Writer {
-    buffer: BytesMut,
-    done: Vec<Part>,
-    /// Bytes of `done`.
-    done_len: u64,
+    buffer: Vec<u8>,
+    /// The pieces that are not copied, each with the position in `buffer` at which it belongs.
+    lent: Vec<(usize, Piece)>,
+    lent_len: u64,
     /// The first four bytes are kept free for the size of the rest.
     is_frame: bool,
     is_flexible: bool,
@@ -79,12 +79,8 @@ pub struct Writer {
     error: Option<EncodeError>,
 }
 
-/// A finished piece; what this writer wrote stays writable, as the size comes last.
-#[derive(Debug)]
-enum Part {
-    Written(BytesMut),
-    Lent(Piece),
-}
+/// The initial capacity of a frame. Most frames fit, and glibc serves this size from its fastest cache.
+const FRAME_CAPACITY: usize = 1024;
 
 /// Records at least this long are sent from their shared buffer; shorter ones are copied, as a
 /// piece costs more than the copy.
@@ -98,6 +94,7 @@ impl Writer {
     /// A writer whose message is preceded by its size in four bytes.
     pub(super) fn frame() -> Self {
         let mut writer = Self {
+            buffer: Vec::with_capacity(FRAME_CAPACITY),
             is_frame: true,
             ..Self::default()
         };
@@ -113,7 +110,7 @@ impl Writer {
     /// Bytes written so far, the external ones included.
     pub fn written(&self) -> u64 {
         let here = u64::try_from(self.buffer.len()).unwrap_or(u64::MAX);
-        self.done_len.saturating_add(here)
+        self.lent_len.saturating_add(here)
     }
 
     /// The message.
@@ -121,64 +118,68 @@ impl Writer {
     /// # Errors
     /// The first fault met on the way. Trying again gives the same.
     pub fn finish(mut self) -> Result<Segments, EncodeError> {
-        self.close_piece();
         if let Some(error) = self.error {
             return Err(error);
         }
         if self.is_frame {
             self.put_size()?;
         }
-        let pieces = self.done.into_iter().map(|part| match part {
-            Part::Written(bytes) => Piece::Bytes(bytes.freeze()),
-            Part::Lent(piece) => piece,
-        });
-        Ok(Segments {
-            pieces: pieces.collect(),
-            len: self.done_len,
-        })
+        let len = self.written();
+        let buffer_len = self.buffer.len();
+        let mut rest = Bytes::from(self.buffer);
+        let mut pieces = Vec::with_capacity(2 * self.lent.len() + 1);
+        for (position, piece) in self.lent {
+            let taken = buffer_len - rest.len();
+            if position > taken {
+                pieces.push(Piece::Bytes(rest.split_to(position - taken)));
+            }
+            pieces.push(piece);
+        }
+        if !rest.is_empty() {
+            pieces.push(Piece::Bytes(rest));
+        }
+        Ok(Segments { pieces, len })
     }
 
     fn put_size(&mut self) -> Result<(), EncodeError> {
-        let length = self.done_len.saturating_sub(4);
+        let length = self.written().saturating_sub(4);
         let size = i32::try_from(length).map_err(|_| EncodeError::FrameTooLong { length })?;
-        if let Some(Part::Written(first)) = self.done.first_mut() {
-            for (slot, byte) in first.iter_mut().zip(size.to_be_bytes()) {
-                *slot = byte;
-            }
+        if let Some(slot) = self.buffer.first_chunk_mut() {
+            *slot = size.to_be_bytes();
         }
         Ok(())
     }
 
     pub fn bool(&mut self, value: bool) {
-        self.buffer.put_u8(u8::from(value));
+        self.buffer.push(u8::from(value));
     }
 
     pub fn i8(&mut self, value: i8) {
-        self.buffer.put_i8(value);
+        self.buffer.push(value.cast_unsigned());
     }
 
     pub fn i16(&mut self, value: i16) {
-        self.buffer.put_i16(value);
+        self.buffer.extend(value.to_be_bytes());
     }
 
     pub fn u16(&mut self, value: u16) {
-        self.buffer.put_u16(value);
+        self.buffer.extend(value.to_be_bytes());
     }
 
     pub fn i32(&mut self, value: i32) {
-        self.buffer.put_i32(value);
+        self.buffer.extend(value.to_be_bytes());
     }
 
     pub fn i64(&mut self, value: i64) {
-        self.buffer.put_i64(value);
+        self.buffer.extend(value.to_be_bytes());
     }
 
     pub fn f64(&mut self, value: f64) {
-        self.buffer.put_f64(value);
+        self.buffer.extend(value.to_be_bytes());
     }
 
     pub fn uuid(&mut self, value: Uuid) {
-        self.buffer.put_slice(value.as_bytes());
+        self.buffer.extend_from_slice(value.as_bytes());
     }
 
     pub fn error_code(&mut self, value: ErrorCode) {
@@ -207,9 +208,15 @@ impl Writer {
     }
 
     /// An unsigned varint: seven bits a byte, the lowest first.
-    pub fn varint(&mut self, value: u32) {
-        let (encoded, length) = encode_varint(value);
-        self.buffer.extend(encoded.into_iter().take(length));
+    pub fn varint(&mut self, mut value: u32) {
+        loop {
+            let [low, ..] = value.to_le_bytes();
+            value >>= 7;
+            if value == 0 {
+                return self.buffer.push(low);
+            }
+            self.buffer.push(low | 0x80);
+        }
     }
 
     pub fn string(&mut self, value: &str) {
@@ -247,12 +254,13 @@ impl Writer {
         } else {
             self.i16(length);
         }
-        self.buffer.put_slice(value.unwrap_or_default().as_bytes());
+        self.buffer
+            .extend_from_slice(value.unwrap_or_default().as_bytes());
     }
 
     /// Bytes as they are, without a length.
     pub fn raw(&mut self, value: &[u8]) {
-        self.buffer.put_slice(value);
+        self.buffer.extend_from_slice(value);
     }
 
     /// A part of the message that was written before; it is not copied.
@@ -267,7 +275,9 @@ impl Writer {
     /// Bytes that may be absent only if `null` allows it.
     pub fn nullable_bytes(&mut self, null: bool, value: Option<&[u8]>) {
         self.length(null, value.map(<[u8]>::len));
-        self.buffer.put_slice(value.unwrap_or_default());
+        if let Some(bytes @ [_, ..]) = value {
+            self.raw(bytes);
+        }
     }
 
     /// Records that may be absent only if `null` allows it.
@@ -350,23 +360,12 @@ impl Writer {
     /// One tagged field; fields are written by ascending tag.
     pub fn tag(&mut self, tag: u32, write: impl FnOnce(&mut Self)) {
         self.varint(tag);
-        // The size goes before a value whose size is not known yet: the value is written, then
-        // moved up to make room. Tagged values are small and hold no records.
+        // The size is known only after the value, so it is written last and then moved to the front. Tagged values hold no records.
         let start = self.buffer.len();
         write(self);
-        let end = self.buffer.len();
-        let size = end.saturating_sub(start);
-        let (encoded, length) = encode_varint(u32::try_from(size).unwrap_or(u32::MAX));
-        self.buffer.put_bytes(0, length);
-        self.buffer.copy_within(start..end, start + length);
-        for (slot, byte) in self
-            .buffer
-            .iter_mut()
-            .skip(start)
-            .zip(encoded.iter().take(length))
-        {
-            *slot = *byte;
-        }
+        let size = self.buffer.len() - start;
+        self.varint(u32::try_from(size).unwrap_or(u32::MAX));
+        self.buffer.split_at_mut(start).1.rotate_left(size);
     }
 
     /// The length of bytes and arrays; -1, or 0 where compact, is null.
@@ -390,43 +389,13 @@ impl Writer {
         0
     }
 
-    fn close_piece(&mut self) {
-        if !self.buffer.is_empty() {
-            let bytes = self.buffer.split();
-            self.count_done(bytes.len());
-            self.done.push(Part::Written(bytes));
-        }
-    }
-
     fn push_piece(&mut self, piece: Piece) {
-        self.close_piece();
-        self.count_done(match &piece {
-            Piece::Bytes(bytes) => bytes.len(),
-            Piece::External(range) => usize::try_from(range.len).unwrap_or(usize::MAX),
-        });
-        self.done.push(Part::Lent(piece));
+        self.lent_len += match &piece {
+            Piece::Bytes(bytes) => bytes.len() as u64,
+            Piece::External(range) => u64::from(range.len),
+        };
+        self.lent.push((self.buffer.len(), piece));
     }
-
-    fn count_done(&mut self, length: usize) {
-        let length = u64::try_from(length).unwrap_or(u64::MAX);
-        self.done_len = self.done_len.saturating_add(length);
-    }
-}
-
-/// The bytes of a varint and how many of them count.
-fn encode_varint(mut value: u32) -> ([u8; 5], usize) {
-    let mut encoded = [0; 5];
-    let mut length = 0;
-    for slot in &mut encoded {
-        let [low, ..] = value.to_le_bytes();
-        value >>= 7;
-        length += 1;
-        *slot = if value == 0 { low & 0x7f } else { low | 0x80 };
-        if value == 0 {
-            break;
-        }
-    }
-    (encoded, length)
 }
 
 #[cfg(test)]
