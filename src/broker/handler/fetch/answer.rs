@@ -21,7 +21,7 @@ use ottla_wire::records::{ExternalRange, Records};
 use super::read::{FetchResults, PartitionRead};
 use super::{AdmittedFetch, PartitionToRead, SessionMode, lock_and_resize_session_cache};
 use crate::context::Context;
-use crate::fetch_session::{PartitionKey, TopicKey};
+use crate::fetch_session::{Offsets, PartitionKey, TopicKey};
 use crate::partitions;
 use crate::reply::{FileSlice, Reply};
 
@@ -47,15 +47,21 @@ pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, reading: FetchResul
     for (target, read) in admitted.targets.iter().zip(&reading.partitions) {
         record_traffic(target, read, viewpoint.follower.is_some());
     }
-    let mut parts = ResponseParts::default();
-    let mut add =
-        |key, target, read| parts.add(cx, (key, target), read, viewpoint.is_read_committed);
+    let partition_count = match admitted.mode {
+        SessionMode::Incremental => admitted.targets.len(),
+        SessionMode::Sessionless | SessionMode::WantsSession => session.partitions.count(),
+    };
+    let mut parts = ResponseParts {
+        partitions: Vec::with_capacity(partition_count),
+        is_read_committed: viewpoint.is_read_committed,
+        ..ResponseParts::default()
+    };
     session.end_turn(reading.bytes);
     let partitions = &mut session.partitions;
     if admitted.mode == SessionMode::Incremental {
         for (target, read) in admitted.targets.iter().zip(reading.partitions) {
             if partitions.learn(target.place, &read.answer()) {
-                add(&target.key, Some(target), read);
+                parts.add_read(cx, target, read);
             }
         }
     } else {
@@ -64,11 +70,15 @@ pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, reading: FetchResul
         }
         // A full response lists all requested partitions, but only those in `targets` were read. Both lists are in request order, so one
         // pass can merge them.
-        let mut awake = admitted.targets.iter().zip(reading.partitions).peekable();
+        let mut awake = admitted.targets.iter().peekable();
+        let mut reads = reading.partitions.into_iter();
         for (place, key, told) in partitions.partitions_of_last_full_request() {
-            match awake.next_if(|(target, _)| target.place == place) {
-                Some((target, read)) => add(key, Some(target), read),
-                None => add(key, None, PartitionRead::without_records(told)),
+            if let Some(target) = awake.next_if(|target| target.place == place)
+                && let Some(read) = reads.next()
+            {
+                parts.add_read(cx, target, read);
+            } else {
+                parts.add_unchanged(key, told);
             }
         }
     }
@@ -81,7 +91,7 @@ pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, reading: FetchResul
             .and_then(|it| it.as_micros().try_into().ok())
             .unwrap_or(-1),
         session_id,
-        responses: parts.responses,
+        responses: parts.take_topics(),
         node_endpoints: parts.leaders.into_values().collect(),
         ..FetchResponse::default()
     };
@@ -94,40 +104,69 @@ pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, reading: FetchResul
 /// The parts of a response that is being built.
 #[derive(Default)]
 struct ResponseParts<'a> {
-    responses: Vec<FetchableTopicResponse<'a>>,
-    last_topic: Option<&'a TopicKey>,
+    /// The partitions of all topics. They share a vector, because only their total number is known in advance.
+    partitions: Vec<PartitionData<'a>>,
+    /// Each topic, with the index of its first partition.
+    topics: Vec<(&'a TopicKey, usize)>,
+    is_read_committed: bool,
     files: Vec<FileSlice>,
     leaders: BTreeMap<i32, NodeEndpoint<'static>>,
 }
 
 impl<'a> ResponseParts<'a> {
-    /// Adds a partition to the response. `target` is `None` for an unchanged partition that the fetch has skipped.
-    fn add(
-        &mut self,
-        cx: &Context,
-        (key, target): (&'a PartitionKey, Option<&PartitionToRead>),
-        read: PartitionRead,
-        is_read_committed: bool,
-    ) {
-        if self.last_topic != Some(&key.topic) {
-            self.last_topic = Some(&key.topic);
-            self.responses.push(empty_topic_response(&key.topic));
+    fn enter_topic(&mut self, topic: &'a TopicKey) {
+        if self.topics.last().is_none_or(|(last, _)| *last != topic) {
+            self.topics.push((topic, self.partitions.len()));
         }
-        let mut data = partition_data(key.partition, read, &mut self.files, is_read_committed);
-        if let Some(ask) = target.map(|it| &it.ask).filter(|it| it.stream_id != 0) {
+    }
+
+    /// Adds a partition that the fetch has skipped.
+    fn add_unchanged(&mut self, key: &'a PartitionKey, told: Offsets) {
+        self.enter_topic(&key.topic);
+        self.partitions.push(PartitionData {
+            partition_index: key.partition,
+            high_watermark: told.high_watermark,
+            last_stable_offset: told.last_stable_offset,
+            log_start_offset: told.log_start_offset,
+            aborted_transactions: self.is_read_committed.then(Vec::new),
+            records: Some(Records::Slice(&[])),
+            ..PartitionData::default()
+        });
+    }
+
+    fn add_read(&mut self, cx: &Context, target: &'a PartitionToRead, read: PartitionRead) {
+        let PartitionToRead { key, ask, .. } = target;
+        let mut data = partition_data(key.partition, read, &mut self.files, self.is_read_committed);
+        if ask.stream_id != 0 {
             data.stream = StreamPosition {
                 id: ask.stream_id,
                 offset: ask.read_offset(),
             };
         }
-        let id = target.and_then(|it| it.topic);
-        if let Some(id) = id.filter(|_| is_leader_change_error(data.error_code)) {
+        if let Some(id) = target.topic
+            && is_leader_change_error(data.error_code)
+        {
             data.current_leader =
                 find_leader_and_add_endpoint(cx, (id, key.partition), &mut self.leaders);
         }
-        if let Some(topic) = self.responses.last_mut() {
-            topic.partitions.push(data);
+        self.enter_topic(&key.topic);
+        self.partitions.push(data);
+    }
+
+    fn take_topics(&mut self) -> Vec<FetchableTopicResponse<'a>> {
+        let mut topics = Vec::with_capacity(self.topics.len());
+        while let Some((topic, start)) = self.topics.pop() {
+            let partitions = match start {
+                0 => std::mem::take(&mut self.partitions),
+                _ => self.partitions.split_off(start),
+            };
+            topics.push(FetchableTopicResponse {
+                partitions,
+                ..empty_topic_response(topic)
+            });
         }
+        topics.reverse();
+        topics
     }
 }
 

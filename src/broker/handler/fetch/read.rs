@@ -210,7 +210,7 @@ impl PartitionRead {
         })
     }
 
-    pub(super) fn without_records(offsets: Offsets) -> Self {
+    fn without_records(offsets: Offsets) -> Self {
         Self {
             error_code: ErrorCode::None,
             high_watermark: offsets.high_watermark,
