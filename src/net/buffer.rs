@@ -1,7 +1,7 @@
 //! The pool of receive buffers, and the *budgets* that limit the memory of requests in flight.
 //!
-//! - Buffers are aligned to a page. Without this, a large block from the allocator would start 16 bytes after a page boundary, which halves
-//!   the speed of copying from the socket.
+//! - Large buffers are aligned to a page. Without this, a large block from the allocator would start 16 bytes after a page boundary, which
+//!   halves the speed of copying from the socket. Small buffers are aligned to a cache line, because each reuse clears the skipped bytes.
 //! - Buffers are reused, because faulting in new pages costs more than copying into them. Buffers that stay unused are freed.
 //! - Invariant W1: once a frame's size prefix has arrived, the connection reserves memory for the frame before it reads more. The memory
 //!   normally counts against both the connection's budget and the listener's budget. Reading stops when either budget is exhausted.
@@ -24,6 +24,7 @@ pub(crate) const LARGE_BUFFER_BYTES: usize = (1 << 20) + SMALL_BUFFER_BYTES;
 const POOLED_SMALL_BUFFERS_MAX: usize = 32;
 const POOLED_LARGE_BUFFERS_MAX: usize = 8;
 const PAGE_BYTES: usize = 4096;
+const CACHE_LINE_BYTES: usize = 64;
 /// How often the pool frees the buffers that were not used during the last interval.
 const POOL_SHRINK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -75,14 +76,14 @@ impl BufferPool {
     /// An empty buffer with room for at least `size` bytes.
     pub(crate) fn take(&mut self, size: usize) -> BytesMut {
         if size > LARGE_BUFFER_BYTES {
-            return page_aligned_buffer(size);
-        }
-        let (shelf, capacity) = if size > SMALL_BUFFER_BYTES {
-            (&mut self.large, LARGE_BUFFER_BYTES)
+            aligned_buffer(size, PAGE_BYTES)
+        } else if size > SMALL_BUFFER_BYTES {
+            let pooled = self.large.pop();
+            pooled.unwrap_or_else(|| aligned_buffer(LARGE_BUFFER_BYTES, PAGE_BYTES))
         } else {
-            (&mut self.small, SMALL_BUFFER_BYTES)
-        };
-        shelf.pop().unwrap_or_else(|| page_aligned_buffer(capacity))
+            let pooled = self.small.pop();
+            pooled.unwrap_or_else(|| aligned_buffer(SMALL_BUFFER_BYTES, CACHE_LINE_BYTES))
+        }
     }
 
     /// Returns a buffer to the pool. The buffer is dropped instead if requests still reference it, its size is unusual, or the pool is
@@ -93,14 +94,14 @@ impl BufferPool {
             && buffer.try_reclaim(LARGE_BUFFER_BYTES + PAGE_BYTES)
         {
             if buffer.capacity() <= 2 * LARGE_BUFFER_BYTES {
-                align_to_page(&mut buffer);
+                align(&mut buffer, PAGE_BYTES);
                 self.large.buffers.push(buffer);
             }
         } else if self.small.buffers.len() < POOLED_SMALL_BUFFERS_MAX
-            && buffer.try_reclaim(SMALL_BUFFER_BYTES + PAGE_BYTES)
+            && buffer.try_reclaim(SMALL_BUFFER_BYTES + CACHE_LINE_BYTES)
             && buffer.capacity() <= 2 * SMALL_BUFFER_BYTES
         {
-            align_to_page(&mut buffer);
+            align(&mut buffer, CACHE_LINE_BYTES);
             self.small.buffers.push(buffer);
         }
         if !self.is_shrink_task_active && self.has_freeable_buffers() {
@@ -122,16 +123,16 @@ impl BufferPool {
     }
 }
 
-fn page_aligned_buffer(size: usize) -> BytesMut {
-    let mut buffer = BytesMut::with_capacity(size + PAGE_BYTES);
-    align_to_page(&mut buffer);
+fn aligned_buffer(size: usize, alignment: usize) -> BytesMut {
+    let mut buffer = BytesMut::with_capacity(size + alignment);
+    align(&mut buffer, alignment);
     buffer
 }
 
-/// Advances the start of an empty buffer to the next page boundary.
-fn align_to_page(buffer: &mut BytesMut) {
-    let pad = buffer.as_ptr().align_offset(PAGE_BYTES);
-    if pad < PAGE_BYTES {
+/// Advances the start of an empty buffer to the next multiple of `alignment`.
+fn align(buffer: &mut BytesMut, alignment: usize) {
+    let pad = buffer.as_ptr().align_offset(alignment);
+    if pad < alignment {
         buffer.resize(pad, 0);
         buffer.advance(pad);
     }
@@ -292,18 +293,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buffers_are_page_aligned_and_have_the_requested_capacity() {
+    fn buffers_are_aligned_and_have_the_requested_capacity() {
         let mut pool = BufferPool::default();
-        for size in [
-            1,
-            SMALL_BUFFER_BYTES,
-            SMALL_BUFFER_BYTES + 1,
-            LARGE_BUFFER_BYTES,
-            3 * LARGE_BUFFER_BYTES,
+        for (size, alignment) in [
+            (1, CACHE_LINE_BYTES),
+            (SMALL_BUFFER_BYTES, CACHE_LINE_BYTES),
+            (SMALL_BUFFER_BYTES + 1, PAGE_BYTES),
+            (LARGE_BUFFER_BYTES, PAGE_BYTES),
+            (3 * LARGE_BUFFER_BYTES, PAGE_BYTES),
         ] {
             let buffer = pool.take(size);
             assert!(buffer.is_empty() && buffer.capacity() >= size, "{size}");
-            assert_eq!(buffer.as_ptr().align_offset(PAGE_BYTES), 0, "{size}");
+            assert_eq!(buffer.as_ptr().align_offset(alignment), 0, "{size}");
         }
     }
 

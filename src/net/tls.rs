@@ -1,12 +1,14 @@
 //! A TLS stream. rustls implements the protocol, and this module moves bytes between rustls and the socket.
 //!
-//! - The socket is read in large pieces, which are kept only until rustls has consumed them. By itself, rustls would read 4 KiB at a time.
+//! - The socket is read in large pieces, because rustls by itself would read 4 KiB at a time. A stream borrows its thread's buffer for
+//!   that, and returns it as soon as rustls has consumed the bytes.
 //! - No more data is encrypted until all previously encrypted data has been sent.
 //! - TLS errors have the kind `InvalidData`.
 //! - Once the handshake is complete, dropping the stream sends `close_notify`, if the socket accepts it without blocking.
 //! - Many clients close without `close_notify`, so a closed socket counts as a normal end of the stream. A truncated frame is still
 //!   detected, because frames carry their size.
 
+use std::cell::Cell;
 use std::io::{self, BufRead as _, IoSlice, Write};
 use std::os::fd::AsFd as _;
 use std::pin::{Pin, pin};
@@ -29,12 +31,21 @@ pub(super) const FILE_READ_BYTES: u32 = 64 << 10;
 /// The maximum number of bytes encrypted at once. It has room for `FILE_READ_BYTES` of file data plus a response header.
 const ENCRYPT_BYTES_MAX: usize = FILE_READ_BYTES as usize + (16 << 10);
 
+thread_local! {
+    /// An empty buffer for the next read from a socket.
+    static SPARE_BUFFER: Cell<Option<BytesMut>> = const { Cell::new(None) };
+}
+
 #[derive(Debug)]
 pub(super) struct TlsStream {
     socket: TcpStream,
     tls: Connection,
     /// Bytes from the socket that rustls has not taken yet.
     received: BytesMut,
+    /// The number of decrypted bytes that rustls holds.
+    plaintext_len: usize,
+    /// Whether rustls has met `close_notify` or an error, and takes no more bytes.
+    has_ended: bool,
     low_water: SocketLowWaterMark,
 }
 
@@ -48,6 +59,8 @@ impl TlsStream {
             socket,
             tls: begin().map_err(invalid_data_error)?.into(),
             received: BytesMut::new(),
+            plaintext_len: 0,
+            has_ended: false,
             low_water: SocketLowWaterMark::default(),
         });
         stream.tls.set_buffer_limit(Some(ENCRYPT_BYTES_MAX));
@@ -73,6 +86,7 @@ impl TlsStream {
                 return Err(closed_during_handshake_error());
             }
         }
+        stream.return_buffer_if_empty();
         raise_glibc_trim_threshold();
         let certificate = stream
             .tls
@@ -89,12 +103,16 @@ impl TlsStream {
         Ok(count)
     }
 
-    /// Processes the received TLS records. Returns `true` if plaintext is available, and also if the peer has sent `close_notify`. After a
-    /// failure, rustls keeps returning the same error.
-    fn process_tls_records(&mut self) -> io::Result<bool> {
+    /// Processes the complete TLS records that rustls has taken. After a failure, rustls keeps returning the same error.
+    fn process_tls_records(&mut self) -> io::Result<()> {
         match self.tls.process_new_packets() {
-            Ok(state) => Ok(state.plaintext_bytes_to_read() > 0 || state.peer_has_closed()),
+            Ok(state) => {
+                self.plaintext_len = state.plaintext_bytes_to_read();
+                self.has_ended = state.peer_has_closed();
+                Ok(())
+            }
             Err(error) => {
+                self.has_ended = true;
                 // Send the TLS alert, if that is possible without blocking.
                 let _ = self.try_flush(false);
                 Err(invalid_data_error(error))
@@ -102,43 +120,49 @@ impl TlsStream {
         }
     }
 
-    fn has_plaintext(&mut self) -> bool {
-        self.tls
-            .reader()
-            .fill_buf()
-            .is_ok_and(|data| !data.is_empty())
-    }
-
     /// Decrypts received bytes until it finds plaintext or the peer's `close_notify`. Returns `false` if the received bytes run out first.
     fn decrypt_until_readable(&mut self) -> io::Result<bool> {
-        while !self.has_plaintext() && !self.process_tls_records()? {
+        while self.plaintext_len == 0 {
+            if self.has_ended {
+                return self.process_tls_records().map(|()| true);
+            }
             if self.received.is_empty() {
                 return Ok(false);
             }
             self.pass_received_bytes_to_rustls()?;
+            self.return_buffer_if_empty();
         }
         Ok(true)
+    }
+
+    fn return_buffer_if_empty(&mut self) {
+        if self.received.is_empty() {
+            let mut buffer = std::mem::take(&mut self.received);
+            if buffer.try_reclaim(SMALL_BUFFER_BYTES) {
+                SPARE_BUFFER.set(Some(buffer));
+            }
+        }
     }
 
     /// Returns `Ready` once decrypted data is available or the stream has ended.
     pub(super) fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.decrypt_until_readable()? {
-            let Poll::Ready(count) = self.poll_read_ciphertext(cx)? else {
-                self.received = BytesMut::new();
-                return Poll::Pending;
-            };
-            if count == 0 {
+            if ready!(self.poll_read_ciphertext(cx))? == 0 {
                 break;
             }
         }
         Poll::Ready(Ok(()))
     }
 
+    /// Reads from the socket into `received`, which must be empty.
     fn poll_read_ciphertext(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         ready!(self.socket.poll_read_ready(cx))?;
-        self.received.reserve(SMALL_BUFFER_BYTES);
+        let spare = SPARE_BUFFER.take();
+        self.received = spare.unwrap_or_else(|| BytesMut::with_capacity(SMALL_BUFFER_BYTES));
         // After a short read, `read_buf` waits for a new readiness event instead of reading again at once. This makes for fewer reads.
-        pin!(self.socket.read_buf(&mut self.received)).poll(cx)
+        let read = pin!(self.socket.read_buf(&mut self.received)).poll(cx);
+        self.return_buffer_if_empty();
+        read
     }
 
     /// Reads decrypted data into the free part of `buffer`. Returns the number of bytes read, which is 0 at the end of the stream.
@@ -162,6 +186,7 @@ impl TlsStream {
             }
             buffer.put_slice(&data[..count]);
             reader.consume(count);
+            self.plaintext_len -= count;
             total += count;
         }
         Poll::Ready(Ok(total))
