@@ -36,7 +36,7 @@ use super::admit::AuthenticatedConnection;
 use super::buffer::{
     BufferPool, LARGE_BUFFER_BYTES, MemoryBudget, Reservation, SMALL_BUFFER_BYTES,
 };
-use super::last_read;
+use super::file_buffer;
 use super::output::{UnsentResponses, WriteOutcome};
 use super::pace::StallDetector;
 use super::session::Session;
@@ -266,7 +266,7 @@ impl<S: Service> Connection<S> {
         cx: &mut Context<'_>,
     ) -> Poll<Result<EndReason, EndReason>> {
         let mut read = 0;
-        last_read::clear_cache_if_expired();
+        file_buffer::forget_if_expired();
         loop {
             let mut progress = self.start_buffered_requests(turn);
             progress |= self.poll_pending_replies(turn, cx);

@@ -23,7 +23,7 @@ use super::buffer::{BufferPool, MemoryBudget, shrink_pool_periodically};
 use super::by_ip::PerIpConnectionPermit;
 use super::connection::{Connection, ConnectionLimits, EndReason, PerThreadState};
 use super::descriptors::{ConnectionLimitingService, DescriptorGuard};
-use super::last_read;
+use super::file_buffer;
 use super::listener::Guard;
 use crate::reply::{CloseReason, Service};
 
@@ -100,7 +100,7 @@ impl NetworkThread {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .enable_time()
-            .on_thread_park(last_read::clear_cache)
+            .on_thread_park(file_buffer::forget)
             .build()?;
         let name = format!("core-{}", config.index);
         let thread = std::thread::Builder::new().name(name).spawn(move || {

@@ -1,7 +1,8 @@
 //! The queue of responses that are waiting to be written to one socket.
 //!
-//! Pieces of several responses share one `writev`, and a file range starts in the same TCP segment as the header before it. With TLS, file
-//! ranges are read into memory one piece at a time.
+//! Pieces of several responses share one `writev`, and a file range starts in the same TCP segment as the header before it. A range that
+//! cannot use `sendfile` is read just before the write, into the thread's buffer. Bytes that the socket does not accept are read again
+//! later, so a slow client holds no copy of them.
 //!
 //! Each call of `UnsentResponses::write` writes a bounded amount, so that other connections on the same thread can run in between. The
 //! queue itself is unbounded, so the connection checks the queue's size before starting further requests.
@@ -14,14 +15,15 @@ use bytes::{Buf, Bytes};
 use ottla_wire::writer::Piece;
 use tokio::time::Instant;
 
+use super::file_buffer::{self, FILE_BUFFER_BYTES, FileBuffer};
+use super::sendfile;
 use super::stream::Stream;
-use super::{sendfile, tls};
 use crate::reply::{FileSlice, Holding, Response};
 
 /// The maximum number of buffers in one `writev`.
 const WRITEV_SLICES_MAX: usize = 32;
 /// `UnsentResponses::write` returns once it has written at least this many bytes, so that other connections can run.
-const YIELD_AFTER_BYTES: u64 = 1 << 20;
+const YIELD_AFTER_BYTES: usize = 1 << 20;
 /// `UnsentResponses::write` returns after this time even if it has written little, because reading files that are not in the page cache is
 /// slow.
 const YIELD_AFTER_TIME: Duration = Duration::from_millis(2);
@@ -53,7 +55,7 @@ pub(crate) struct UnsentResponses {
     items: VecDeque<ResponsePart>,
     /// The number of responses that have not been sent completely.
     response_count: usize,
-    /// The number of unsent bytes in memory. Response data that is still in a file is not included until it has been read into memory.
+    /// The number of unsent bytes in memory, which excludes file ranges.
     size: usize,
 }
 
@@ -101,38 +103,31 @@ impl UnsentResponses {
         let end = Instant::now() + YIELD_AFTER_TIME;
         self.pop_sent_items();
         loop {
-            let step = match (self.items.front_mut(), stream.plaintext_socket()) {
+            let written = match (self.items.front(), stream.plaintext_socket()) {
                 (None, _) => return Ok(WriteOutcome::Done),
+                (Some(_), _) if stream.has_unsent_tls_bytes() => return Ok(WriteOutcome::Blocked),
                 (Some(ResponsePart::File(slice)), Some(socket))
                     if sendfile::is_zero_copy_eligible(slice) =>
                 {
-                    let before = slice.len;
-                    let sent = sendfile::try_send_slice(socket, slice);
-                    turn = turn.saturating_sub(u64::from(before - slice.len));
-                    sent
+                    sendfile::try_send_slice(socket, slice)
                 }
-                (Some(_), socket) => self
-                    .read_file_ranges_into_memory(socket.is_some(), end)
-                    .and_then(|()| {
-                        let before = self.size;
-                        let written = self.write_in_memory_parts(stream);
-                        let count = u64::try_from(before - self.size).unwrap_or(u64::MAX);
-                        turn = turn.saturating_sub(count);
-                        written
-                    }),
+                (Some(_), _) => {
+                    file_buffer::with_buffer(|buffer| self.write_front(stream, buffer, end))
+                }
             };
-            self.pop_sent_items();
-            match step {
-                Ok(()) if turn == 0 => return Ok(WriteOutcome::Yield),
-                Ok(()) if !self.is_empty() && Instant::now() >= end => {
-                    return Ok(WriteOutcome::Yield);
-                }
-                Ok(()) => {}
+            let written = match written {
+                Ok(count) => count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     return Ok(WriteOutcome::Blocked);
                 }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(error),
+            };
+            self.consume_written_bytes(written);
+            self.pop_sent_items();
+            turn = turn.saturating_sub(written);
+            if turn == 0 || (!self.is_empty() && Instant::now() >= end) {
+                return Ok(WriteOutcome::Yield);
             }
         }
     }
@@ -149,79 +144,63 @@ impl UnsentResponses {
         }
     }
 
-    /// Reads file ranges near the front of the queue into memory. On a plaintext connection, stops at the first range that can be sent
-    /// with `sendfile`. Also stops at the deadline `end`, except for the first two items of the queue, so that writing can make progress.
-    fn read_file_ranges_into_memory(&mut self, is_plain: bool, end: Instant) -> io::Result<()> {
-        let (piece, most) = if is_plain {
-            (sendfile::CHUNK_BYTES_MAX, YIELD_AFTER_BYTES)
-        } else {
-            (tls::FILE_READ_BYTES, tls::FILE_READ_BYTES.into())
-        };
-        let mut index = 0;
-        let mut loaded = 0;
-        while index < WRITEV_SLICES_MAX && loaded < most {
-            let Some(item) = self.items.get_mut(index) else {
-                break;
-            };
-            // With TLS, count the unsent bytes that are already in memory against the limit of `FILE_READ_BYTES`. Otherwise each call would
-            // read further ahead of a slow client, until whole files were in memory.
-            if !is_plain && let ResponsePart::Bytes(bytes) = item {
-                loaded += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-            }
-            if let ResponsePart::File(slice) = item {
-                let is_late = index > 1 && Instant::now() >= end;
-                if is_late || (is_plain && sendfile::is_zero_copy_eligible(slice)) {
-                    break;
-                }
-                let bytes = sendfile::read_and_advance_slice(slice, piece)?;
-                let rest = slice.clone();
-                loaded += u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-                self.size += bytes.len();
-                *item = ResponsePart::Bytes(bytes);
-                if rest.len > 0 {
-                    self.items.insert(index + 1, ResponsePart::File(rest));
-                    break;
-                }
-            }
-            index += 1;
-        }
-        Ok(())
-    }
-
-    fn write_in_memory_parts(&mut self, stream: &mut Stream) -> io::Result<()> {
+    /// Writes the front of the queue with one call, and returns the number of bytes that the stream has accepted.
+    ///
+    /// It stops before a range that can use `sendfile`. After the deadline `end`, it reads only the first two parts of the queue.
+    fn write_front(
+        &self,
+        stream: &mut Stream,
+        mut buffer: FileBuffer<'_>,
+        end: Instant,
+    ) -> io::Result<usize> {
+        let is_plain = stream.plaintext_socket().is_some();
         let mut slices = [IoSlice::new(&[]); WRITEV_SLICES_MAX];
         let mut count = 0;
+        let mut room = FILE_BUFFER_BYTES;
         let mut file_follows = false;
         for item in &self.items {
-            match (item, slices.get_mut(count)) {
-                (ResponsePart::Bytes(bytes), Some(slot)) => {
-                    *slot = IoSlice::new(bytes);
-                    count += 1;
+            let bytes = match item {
+                ResponsePart::End { .. } => continue,
+                ResponsePart::Bytes(bytes) => bytes,
+                ResponsePart::File(slice) => {
+                    let is_late = count > 1 && Instant::now() >= end;
+                    if room == 0 || is_late || (is_plain && sendfile::is_zero_copy_eligible(slice))
+                    {
+                        file_follows = true;
+                        break;
+                    }
+                    let bytes = buffer.read(slice, room)?;
+                    file_follows = bytes.len() < slice.len as usize;
+                    bytes
                 }
-                (ResponsePart::End { .. }, _) => {}
-                (ResponsePart::File(_), _) => {
-                    file_follows = true;
-                    break;
-                }
-                (ResponsePart::Bytes(_), None) => break,
+            };
+            slices[count] = IoSlice::new(bytes);
+            count += 1;
+            room = room.saturating_sub(bytes.len());
+            if file_follows || count == WRITEV_SLICES_MAX {
+                break;
             }
         }
-        let filled = slices.get(..count).unwrap_or_default();
-        let written = stream.try_write(filled, file_follows)?;
-        self.consume_written_bytes(written);
-        Ok(())
+        stream.try_write(&slices[..count], file_follows)
     }
 
     fn consume_written_bytes(&mut self, mut written: usize) {
         for item in &mut self.items {
-            if let ResponsePart::Bytes(bytes) = item {
-                let here = written.min(bytes.len());
-                bytes.advance(here);
-                self.size -= here;
-                written -= here;
-            }
-            if written == 0 {
-                break;
+            match item {
+                _ if written == 0 => break,
+                ResponsePart::Bytes(bytes) => {
+                    let here = written.min(bytes.len());
+                    bytes.advance(here);
+                    self.size -= here;
+                    written -= here;
+                }
+                ResponsePart::File(slice) => {
+                    let here = slice.len.min(written.try_into().unwrap_or(u32::MAX));
+                    slice.position += u64::from(here);
+                    slice.len -= here;
+                    written -= here as usize;
+                }
+                ResponsePart::End { .. } => {}
             }
         }
     }

@@ -6,20 +6,18 @@
 use std::io;
 use std::os::fd::AsFd as _;
 
-use bytes::{Bytes, BytesMut};
 use ottla_platform::socket::{send, send_file};
 use ottla_storage::fs::File;
 use rustix::io::Errno;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-use super::last_read;
 use crate::reply::FileSlice;
 
 /// The smallest range for which `sendfile` is cheaper than a read and a write.
 const SENDFILE_BYTES_MIN: u32 = 64 << 10;
-/// The maximum number of bytes per `sendfile` or file read, so that a consumer with a large backlog does not monopolize the thread.
-pub(crate) const CHUNK_BYTES_MAX: u32 = 1 << 20;
+/// The maximum number of bytes per `sendfile`, so that a consumer with a large backlog does not monopolize the thread.
+const CHUNK_BYTES_MAX: u32 = 1 << 20;
 
 /// Whether `slice` qualifies for `sendfile`: it is long enough, and its file has a descriptor.
 pub(crate) fn is_zero_copy_eligible(slice: &FileSlice) -> bool {
@@ -27,10 +25,9 @@ pub(crate) fn is_zero_copy_eligible(slice: &FileSlice) -> bool {
     slice.len >= SENDFILE_BYTES_MIN && fd.is_some()
 }
 
-/// Sends bytes from the front of the slice, and advances the slice past them. Fails with `WouldBlock` if the socket is full.
-pub(crate) fn try_send_slice(socket: &TcpStream, slice: &mut FileSlice) -> io::Result<()> {
-    let held = slice.file.clone();
-    let file = held.file().ok_or(io::ErrorKind::Unsupported)?;
+/// Sends bytes from the front of the slice, and returns their number. Fails with `WouldBlock` if the socket is full.
+pub(crate) fn try_send_slice(socket: &TcpStream, slice: &FileSlice) -> io::Result<usize> {
+    let file = slice.file.file().ok_or(io::ErrorKind::Unsupported)?;
     let fd = file.fd().ok_or(io::ErrorKind::Unsupported)?;
     let count = usize::try_from(slice.len.min(CHUNK_BYTES_MAX)).unwrap_or(usize::MAX);
     let sent = socket.try_io(Interest::WRITABLE, || {
@@ -43,31 +40,11 @@ pub(crate) fn try_send_slice(socket: &TcpStream, slice: &mut FileSlice) -> io::R
             let _ = file.read_at(&mut [0], slice.position);
         }
     })?;
-    advance_slice(slice, sent)
-}
-
-/// Reads up to `most` bytes from the front of the slice, and advances the slice past them.
-pub(crate) fn read_and_advance_slice(slice: &mut FileSlice, most: u32) -> io::Result<Bytes> {
-    let count = usize::try_from(slice.len.min(most)).unwrap_or(usize::MAX);
-    let bytes = if slice.len <= most.min(SENDFILE_BYTES_MIN) {
-        last_read::read_cached(slice, || read_slice_prefix(slice, count))?
-    } else {
-        read_slice_prefix(slice, count)?
-    };
-    advance_slice(slice, count)?;
-    Ok(bytes)
-}
-
-fn read_slice_prefix(slice: &FileSlice, count: usize) -> io::Result<Bytes> {
-    let mut bytes = BytesMut::zeroed(count);
-    let file = slice.file.file().ok_or(io::ErrorKind::UnexpectedEof)?;
-    // Wrap read errors as `ErrorKind::Other`. A read can fail with `WouldBlock` if the file is no longer at its path, and the caller
-    // would mistake that error for a full socket buffer.
-    let read = file.read_at(&mut bytes, slice.position);
-    if read.map_err(io::Error::other)? < count {
+    if sent == 0 {
+        // The file is shorter than the slice claims.
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Ok(bytes.freeze())
+    Ok(sent)
 }
 
 /// Writes `buffers` to the socket. Set `more` if a file range follows: the kernel can then send the buffers and the start of the range in
@@ -78,13 +55,4 @@ pub(crate) fn try_write_buffers(
     more: bool,
 ) -> io::Result<usize> {
     socket.try_io(Interest::WRITABLE, || send(socket.as_fd(), buffers, more))
-}
-
-fn advance_slice(slice: &mut FileSlice, sent: usize) -> io::Result<()> {
-    // If no byte was transferred, the file is shorter than the slice claims, which is an error.
-    let sent = u32::try_from(sent).ok().filter(|sent| *sent > 0);
-    let sent = sent.ok_or(io::ErrorKind::UnexpectedEof)?;
-    slice.position = slice.position.saturating_add(u64::from(sent));
-    slice.len = slice.len.saturating_sub(sent);
-    Ok(())
 }

@@ -21,15 +21,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWrite as _};
 use tokio::net::TcpStream;
 
 use super::buffer::SMALL_BUFFER_BYTES;
+use super::file_buffer::FILE_BUFFER_BYTES;
 use super::low_water::SocketLowWaterMark;
 use super::sendfile;
 
 /// The size of a read during the handshake. It is small because the peer has not authenticated yet.
 const HANDSHAKE_READ_BYTES: usize = 4 << 10;
-/// The number of bytes read from a file at once. This is small enough for the bytes to stay in the CPU cache until they are encrypted.
-pub(super) const FILE_READ_BYTES: u32 = 64 << 10;
-/// The maximum number of bytes encrypted at once. It has room for `FILE_READ_BYTES` of file data plus a response header.
-const ENCRYPT_BYTES_MAX: usize = FILE_READ_BYTES as usize + (16 << 10);
 
 thread_local! {
     /// An empty buffer for the next read from a socket.
@@ -63,7 +60,7 @@ impl TlsStream {
             has_ended: false,
             low_water: SocketLowWaterMark::default(),
         });
-        stream.tls.set_buffer_limit(Some(ENCRYPT_BYTES_MAX));
+        stream.tls.set_buffer_limit(Some(FILE_BUFFER_BYTES));
         loop {
             std::future::poll_fn(|cx| stream.poll_flush(cx)).await?;
             if !stream.tls.is_handshaking() {
@@ -290,9 +287,9 @@ fn closed_during_handshake_error() -> io::Error {
 
 /// Stops glibc from returning the memory of TLS records to the kernel after each write.
 ///
-/// rustls allocates memory for each record that it encrypts. 64 KiB of response data plus the encrypted copy take just over 128 KiB, which
-/// is glibc's default threshold for releasing freed memory. Each write would therefore fault its pages in again, which costs a third of the
-/// CPU time of a fetch.
+/// rustls allocates memory for each record that it encrypts. The records of one write take just over 128 KiB, which is glibc's default
+/// threshold for releasing freed memory. Each write would therefore fault its pages in again, which costs a third of the CPU time of a
+/// fetch.
 ///
 /// This function allocates and frees one large block, which makes glibc raise the threshold to twice the block's size (see
 /// `M_MMAP_THRESHOLD` in mallopt(3)). Calling `mallopt` instead would disable glibc's automatic adjustment.
