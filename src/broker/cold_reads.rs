@@ -123,11 +123,13 @@ pub(crate) fn read_if_likely_in_page_cache(
 /// Like [`LogView::read`], but also loads the range into the page cache, so that sending it will not block. This function blocks, so do not
 /// call it on a thread that serves connections.
 ///
-/// Invariant S9: bytes that come from the disk are verified, even if they were written recently.
+/// Invariant S9: bytes that come from the disk are verified, even if they were written recently. For `wants_copy`, see
+/// [`LogView::verify`].
 pub(crate) fn read_into_page_cache(
     log: &LogView,
     offset: Offset,
     limits: ReadLimits,
+    wants_copy: bool,
 ) -> Result<FileRange, ReadError> {
     if offset >= limits.upper_bound {
         return log.read(offset, limits);
@@ -139,10 +141,8 @@ pub(crate) fn read_into_page_cache(
     }
     if before.has_thread_read_disk_since() {
         range.distrust();
-    } else if range.is_checked() {
-        return Ok(range);
     }
-    log.read(offset, limits)
+    log.verify(offset, range, wants_copy)
 }
 
 /// Tries to load the range into the page cache, and blocks meanwhile. Errors are ignored.

@@ -169,7 +169,14 @@ impl UnsentResponses {
                         file_follows = true;
                         break;
                     }
-                    let bytes = buffer.read(slice, room)?;
+                    let len = room.min(slice.len as usize);
+                    let bytes = match slice
+                        .file
+                        .in_memory(slice.position..slice.position + len as u64)
+                    {
+                        Some(bytes) => bytes,
+                        None => buffer.read(slice, len)?,
+                    };
                     file_follows = bytes.len() < slice.len as usize;
                     bytes
                 }

@@ -10,6 +10,7 @@
 
 use std::fmt;
 use std::future::Future;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,11 +31,20 @@ pub type Holding = Arc<dyn fmt::Debug + Send + Sync>;
 pub trait HeldFile: fmt::Debug + Send + Sync {
     /// Returns the file, or `None` if the range is empty.
     fn file(&self) -> Option<&dyn File>;
+
+    /// Returns the bytes at these positions of the file, if the guard has a copy of them.
+    fn in_memory(&self, _positions: Range<u64>) -> Option<&[u8]> {
+        None
+    }
 }
 
 impl HeldFile for FileRange {
     fn file(&self) -> Option<&dyn File> {
         Self::file(self)
+    }
+
+    fn in_memory(&self, positions: Range<u64>) -> Option<&[u8]> {
+        Self::in_memory(self, positions)
     }
 }
 

@@ -32,7 +32,7 @@ use crate::segment::Segment;
 use crate::segment::stored_index::SegmentIndexSnapshot;
 use crate::segment::trust::RecentWrites;
 use crate::time::WallMillis;
-use crate::view::{ActiveSegmentView, LogReader, LogView};
+use crate::view::{ActiveSegmentView, LogReader, LogView, Tail};
 
 pub(crate) mod aborted_files;
 mod append;
@@ -107,7 +107,7 @@ pub(crate) struct ActiveSegmentState {
     /// When the segment was created, for time-based rolling. For a segment loaded from disk, this is the earlier of its first
     /// timestamp and the time of loading.
     pub(crate) created: Option<WallMillis>,
-    pub(crate) tail: Option<(Offset, u64)>,
+    pub(crate) tail: Option<Tail>,
     pub(crate) written: RecentWrites,
 }
 
@@ -164,7 +164,7 @@ impl ActiveSegmentState {
             size: self.size,
             index: Arc::new(SegmentIndexSnapshot::snapshot(&self.index)),
             max_timestamp: self.index.max_timestamp(),
-            tail: self.tail,
+            tail: self.tail.clone(),
             written: self.written,
         }
     }

@@ -11,8 +11,8 @@
 //!   were lost to disk damage fails instead of skipping them.
 
 use std::io;
-use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::ops::{ControlFlow, Range};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 
@@ -35,6 +35,7 @@ use crate::segment::visible::VisibleSegment;
 use crate::segment::{MaxTimestampAndOffset, Segment};
 use crate::time::WallMillis;
 
+mod copies;
 mod damage;
 mod excerpt;
 mod verified;
@@ -42,7 +43,7 @@ mod verified;
 pub use damage::Scrubbed;
 pub use excerpt::{Excerpt, SegmentOutline};
 
-use verified::ReadStart;
+pub(crate) use copies::SegmentCopy;
 
 /// An immutable snapshot of a log.
 #[derive(Clone, Debug)]
@@ -67,10 +68,16 @@ pub(crate) struct ActiveSegmentView {
     pub(crate) size: u64,
     pub(crate) index: Arc<SegmentIndexSnapshot>,
     pub(crate) max_timestamp: Option<MaxTimestampAndOffset>,
-    /// The base offset and byte position of one of the most recently appended batches, if known. A read that starts at this offset needs no
-    /// index lookup.
-    pub(crate) tail: Option<(Offset, u64)>,
+    pub(crate) tail: Option<Tail>,
     pub(crate) written: RecentWrites,
+}
+
+/// One of the most recently appended batches. A read that starts at its offset needs no index lookup.
+#[derive(Clone, Debug)]
+pub(crate) struct Tail {
+    pub(crate) base: Offset,
+    pub(crate) position: u64,
+    pub(crate) copy: Weak<SegmentCopy>,
 }
 
 /// The bounds of a read.
@@ -147,6 +154,9 @@ pub struct FileRange {
     /// The segment that holds the bytes. While this reference exists, a truncation of the log does not shorten the segment's file.
     segment: Option<Arc<Segment>>,
     file: Option<Arc<dyn File>>,
+    copy: Option<Arc<SegmentCopy>>,
+    /// The base offset of the batch at `position`, from a header that may not be verified yet. `None` if the read began at its upper bound.
+    base: Option<Offset>,
     position: u64,
     len: u64,
     has_more: bool,
@@ -159,6 +169,8 @@ impl FileRange {
         Self {
             segment: None,
             file: None,
+            copy: None,
+            base: None,
             position: 0,
             len: 0,
             has_more: false,
@@ -189,6 +201,11 @@ impl FileRange {
     /// `File::fd` may return `None`.
     pub fn file(&self) -> Option<&dyn File> {
         self.file.as_deref()
+    }
+
+    /// The bytes at these positions of the file, if they are in memory because they were just appended or verified.
+    pub fn in_memory(&self, positions: Range<u64>) -> Option<&[u8]> {
+        self.copy.as_ref()?.get(positions)
     }
 
     /// Where in the file the range begins.
@@ -511,24 +528,19 @@ impl LogView {
     /// [`ReadError::OutOfRange`], [`ReadError::Lost`], or `ReadError::Segment` if the segment is damaged or cannot be read. A damaged
     /// segment is also marked for repair.
     pub fn read(&self, offset: Offset, limits: ReadLimits) -> Result<FileRange, ReadError> {
-        self.find_file_range(offset, limits, true)
+        let range = self.locate(offset, limits)?;
+        if range.is_checked {
+            return Ok(range);
+        }
+        self.verify(offset, range, false)
     }
 
     /// Like [`LogView::read`], but reads only batch headers and verifies no CRCs. If [`FileRange::is_checked`] is false for the result, the
-    /// caller must repeat the lookup with `read` before sending the bytes to a client.
+    /// caller must pass it to [`LogView::verify`] before sending the bytes to a client.
     ///
     /// # Errors
     /// As [`LogView::read`].
     pub fn locate(&self, offset: Offset, limits: ReadLimits) -> Result<FileRange, ReadError> {
-        self.find_file_range(offset, limits, false)
-    }
-
-    fn find_file_range(
-        &self,
-        offset: Offset,
-        limits: ReadLimits,
-        verifies: bool,
-    ) -> Result<FileRange, ReadError> {
         if offset < self.log_start || offset > self.log_end {
             let (log_start, log_end) = (self.log_start, self.log_end);
             return Err(ReadError::OutOfRange {
@@ -543,50 +555,22 @@ impl LogView {
             return Ok(FileRange::empty());
         };
         self.fail_if_segment_is_lost(at)?;
-        let found = self.find_read_start(segment, offset).and_then(|start| {
-            let here = (upper_bound < self.segment_end_offset(at)).then_some(upper_bound);
-            let mut range = file_range_from_position(segment, start.position, here, limits)?;
-            range.is_at_tail = start.is_at_tail;
-            range.is_checked = self.confirm_range_is_intact(
-                self.expected_segment_contents(at, segment),
-                (offset, start),
-                &range,
-                verifies,
-            )?;
-            Ok(range)
-        });
-        let mut range = found.map_err(|source| segment.report_and_convert_error(source))?;
+        let fault = |source| segment.report_and_convert_error(source);
+        let tail = self.active.tail.as_ref();
+        let tail = tail.filter(|tail| tail.base == offset && segment.index.is_some());
+        let (position, base) = match tail {
+            Some(tail) => (tail.position, tail.base),
+            None => find_read_start(segment, offset).map_err(fault)?,
+        };
+        let here = (upper_bound < self.segment_end_offset(at)).then_some(upper_bound);
+        let mut range = file_range_from_position(segment, position, here, limits).map_err(fault)?;
+        range.base = Some(base);
+        range.is_at_tail = tail.is_some();
+        range.copy = tail.and_then(|tail| tail.copy.upgrade());
+        range.is_checked = self.is_range_trusted(segment, offset, &range);
         let next = self.segment_at_index(at + 1);
         range.has_more |= next.is_some_and(|next| next.base() < upper_bound);
         Ok(range)
-    }
-
-    fn find_read_start(
-        &self,
-        segment: VisibleSegment<'_>,
-        offset: Offset,
-    ) -> Result<ReadStart, ScanError> {
-        if let Some((base, position)) = self.active.tail
-            && base == offset
-            && segment.index.is_some()
-        {
-            return Ok(ReadStart {
-                position,
-                base,
-                is_at_tail: true,
-            });
-        }
-        // An intact segment must have a batch at or after `offset`: that offset is below the segment's end, and the last batch
-        // reaches the end even after compaction. If no batch is found, the segment is therefore corrupt.
-        let found = segment.first_batch_at_or_after(offset)?;
-        let (position, header) = found.ok_or(ScanError::Corrupt {
-            position: segment.size,
-        })?;
-        Ok(ReadStart {
-            position,
-            base: header.base_offset(),
-            is_at_tail: false,
-        })
     }
 
     /// Returns the end offset and the leader epochs against which the batches of `segment` are verified. `segment` is `self.segments[at]`.
@@ -661,10 +645,7 @@ impl LogView {
     ///
     /// # Errors
     /// A segment is damaged or cannot be read.
-    pub fn first_record_in(
-        &self,
-        range: std::ops::Range<Offset>,
-    ) -> Result<Option<Offset>, ReadError> {
+    pub fn first_record_in(&self, range: Range<Offset>) -> Result<Option<Offset>, ReadError> {
         let mut offset = range.start.max(self.log_start);
         let mut batches_left = 1000;
         for segment in
@@ -872,6 +853,20 @@ fn interpolate_timestamp(header: &BatchHeader, offset: Offset) -> Option<WallMil
     ))
 }
 
+/// The byte position and the base offset of the batch at which a read of `offset` begins.
+fn find_read_start(
+    segment: VisibleSegment<'_>,
+    offset: Offset,
+) -> Result<(u64, Offset), ScanError> {
+    // An intact segment must have a batch at or after `offset`: that offset is below the segment's end, and the last batch
+    // reaches the end even after compaction. If no batch is found, the segment is therefore corrupt.
+    let found = segment.first_batch_at_or_after(offset)?;
+    let (position, header) = found.ok_or(ScanError::Corrupt {
+        position: segment.size,
+    })?;
+    Ok((position, header.base_offset()))
+}
+
 /// Returns the range of whole batches that begins at the byte position `start` and fits `limits`. `upper_bound` is the offset at which the
 /// read must stop, or `None` if the read may continue to the end of this segment.
 fn file_range_from_position(
@@ -900,6 +895,8 @@ fn file_range_from_position(
     Ok(FileRange {
         segment: (len > 0).then(|| Arc::clone(visible.segment)),
         file,
+        copy: None,
+        base: None,
         position: start,
         len,
         has_more: start + len < end,

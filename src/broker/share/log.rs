@@ -256,7 +256,7 @@ fn read_blocking(log: &LogView, wanted: ReadRequest) -> Result<FoundBatches, Rea
         bytes_max: found.byte_count(),
         ..wanted.limits()
     };
-    cold_reads::read_into_page_cache(log, wanted.start_offset(), taken)?;
+    cold_reads::read_into_page_cache(log, wanted.start_offset(), taken, false)?;
     Ok(found)
 }
 

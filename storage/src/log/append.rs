@@ -22,6 +22,7 @@ use crate::producer_state::{
 };
 use crate::time::WallMillis;
 use crate::validate::{Arrival, Policy, ValidateError, Validated, validate};
+use crate::view::{SegmentCopy, Tail};
 
 /// The size limit of an `AppendGroup`, so that one partition's write does not delay other partitions for long.
 /// A single batch may exceed the limit.
@@ -453,10 +454,12 @@ impl PartitionLog {
             self.record_written_batch(&entry.header);
         }
         self.active.tail = group.entries.last().map(|entry| {
-            (
-                entry.header.base_offset(),
-                self.active.size - entry.header.size() as u64,
-            )
+            let position = self.active.size - entry.header.size() as u64;
+            Tail {
+                base: entry.header.base_offset(),
+                position,
+                copy: SegmentCopy::of_append(entry.bytes.as_slice(), position),
+            }
         });
         self.producers.set_arrival_time_range(group.received);
         let headers = || group.entries.iter().map(|entry| &entry.header);

@@ -6,6 +6,7 @@
 //! - The batches before a rejected one stay in the log, and the next fetch continues after them.
 
 use std::io::IoSlice;
+use std::sync::Weak;
 
 use super::PartitionLog;
 use super::append::{PrepareError, WriteError};
@@ -18,6 +19,7 @@ use crate::batch::{
 use crate::ids::{LeaderEpoch, Offset};
 use crate::producer_state::{AppendOrigin, ArrivalTimeRange, ProducerStates};
 use crate::time::WallMillis;
+use crate::view::Tail;
 
 /// Batches are combined into one write up to this size. The limit keeps one partition from occupying a data-plane thread for long.
 const COMBINED_WRITE_BYTES_MAX: usize = 1 << 20;
@@ -210,15 +212,17 @@ impl PartitionLog {
         run: &ConsecutiveBatches,
     ) -> Result<(), FollowerAppendError> {
         let first_offset = self.bounds.log_end;
-        let tail = self.active.size;
+        let position = self.active.size;
         self.write_to_active_segment(&mut [IoSlice::new(bytes)])?;
         for header in &run.headers {
             self.record_written_batch(header);
         }
-        self.active.tail = run
-            .headers
-            .first()
-            .map(|header| (header.base_offset(), tail));
+        self.active.tail = run.headers.first().map(|header| Tail {
+            base: header.base_offset(),
+            position,
+            // Few followers have readers.
+            copy: Weak::new(),
+        });
         for batch in Batches::new(bytes).flatten() {
             self.update_producer_state(&batch);
         }

@@ -2,6 +2,8 @@
 //!
 //! The CRC of every batch is checked (invariant S4), so that callers such as the cleaner never rewrite damaged data.
 
+use std::ops::Range;
+
 use crate::batch::{BatchHeader, BatchView, CRC_INPUT_START, HEADER_SIZE};
 use crate::crc::Crc32c;
 use crate::fs::{File, read_direct_at};
@@ -23,6 +25,8 @@ pub(crate) struct BatchReader<'a> {
     start: usize,
     end: usize,
     capacity: usize,
+    /// The position up to which the buffer is filled in advance.
+    read_ahead_end: u64,
     /// The number of bytes read from the file since the last call of `take_bytes_read`.
     bytes_read: u64,
     /// Whether the file uses direct I/O, which bypasses the page cache.
@@ -39,6 +43,7 @@ impl<'a> BatchReader<'a> {
             start: 0,
             end: 0,
             capacity: capacity.max(4096),
+            read_ahead_end: size,
             bytes_read: 0,
             is_direct: false,
         }
@@ -47,6 +52,20 @@ impl<'a> BatchReader<'a> {
     /// Switches to the aligned reads that direct I/O requires. Call this if `fs::try_enable_direct_io` has succeeded.
     pub(crate) fn enable_direct_io(&mut self) {
         self.is_direct = true;
+    }
+
+    /// Tells the reader that the bytes from `end` on are probably not needed.
+    pub(crate) fn limit_read_ahead(&mut self, end: u64) {
+        self.read_ahead_end = end.min(self.size);
+    }
+
+    /// Exchanges the reader's buffer with `other`, whose contents are ignored. Returns the bytes of the file that `other` then begins with.
+    pub(crate) fn swap_buffer(&mut self, other: &mut Vec<u8>) -> Range<u64> {
+        std::mem::swap(&mut self.buffer, other);
+        let start = self.position - self.start as u64;
+        let held = start..start + self.end as u64;
+        self.seek(self.position);
+        held
     }
 
     /// The byte position in the file at which the next batch begins.
@@ -169,7 +188,12 @@ impl<'a> BatchReader<'a> {
     }
 
     fn refill_buffer(&mut self) -> Result<(), ScanError> {
-        let left = usize::try_from(self.size - self.position).unwrap_or(usize::MAX);
+        let end = if self.position < self.read_ahead_end {
+            self.read_ahead_end
+        } else {
+            self.size
+        };
+        let left = usize::try_from(end - self.position).unwrap_or(usize::MAX);
         self.fill_buffer(self.capacity.min(left))
     }
 
@@ -187,10 +211,13 @@ impl<'a> BatchReader<'a> {
         let unread = self.start..self.end;
         let kept = unread.len().min(count);
         self.buffer.copy_within(unread, 0);
-        self.buffer.resize(count.max(kept), 0);
+        if let Some(missing) = count.checked_sub(self.buffer.len()) {
+            self.buffer.reserve_exact(missing);
+            self.buffer.resize(count, 0);
+        }
         let mut buffer = std::mem::take(&mut self.buffer);
         let read = self.read_at(
-            buffer.get_mut(kept..).unwrap_or_default(),
+            buffer.get_mut(kept..count).unwrap_or_default(),
             position + kept as u64,
         );
         self.buffer = buffer;

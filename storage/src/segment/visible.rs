@@ -55,6 +55,12 @@ impl<'a> VisibleSegment<'a> {
             .map_or_else(|| self.first_boundary(), BatchBoundary::Indexed)
     }
 
+    /// A batch boundary at or before the byte `position`.
+    pub(crate) fn boundary_at_or_before_position(&self, position: u64) -> BatchBoundary {
+        self.search_index(|index| index.entry_at_or_before_position(position))
+            .map_or_else(|| self.first_boundary(), BatchBoundary::Indexed)
+    }
+
     pub(crate) fn base(&self) -> Offset {
         self.segment.base()
     }

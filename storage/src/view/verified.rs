@@ -1,20 +1,31 @@
 //! Checks a range of a segment file for damage before the range is handed to a reader (invariant S9).
 
-use super::{FileRange, LogView};
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::copies::{BUFFER_BYTES_MAX, SegmentCopy};
+use super::{FileRange, LogView, ReadError};
+use crate::batch::HEADER_SIZE;
 use crate::ids::Offset;
-use crate::segment::checked::{BatchBoundary, SegmentExpectations, VerifyingBatchReader};
+use crate::segment::checked::{BatchBoundary, VerifyingBatchReader};
 use crate::segment::scan::ScanError;
 use crate::segment::trust::VerifiedRange;
+use crate::segment::visible::VisibleSegment;
 
 /// Limits the read buffer that verification asks for, so that the bytes stay in the CPU cache until they are checksummed.
-const VERIFY_CHUNK_BYTES: u64 = 256 << 10;
+const VERIFY_CHUNK_BYTES: usize = 256 << 10;
 
-/// The byte position and base offset of the batch at which a read begins. They may come from batch headers that are not verified yet.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ReadStart {
-    pub(super) position: u64,
-    pub(super) base: Offset,
-    pub(super) is_at_tail: bool,
+impl FileRange {
+    /// The bytes that must be intact. They include the first batch even if the range is empty, which means that this batch, according to
+    /// its header, reaches beyond the read's upper bound. If that header is corrupt and nobody notices, later reads return nothing too.
+    fn bytes_to_verify(&self) -> Range<u64> {
+        self.position..self.position + self.len.max(1)
+    }
+
+    /// Whether the first batch begins at or before `offset`. If it does not, a damaged header may have made the lookup skip a batch.
+    fn begins_by(&self, offset: Offset) -> bool {
+        self.base.is_some_and(|base| base <= offset)
+    }
 }
 
 impl LogView {
@@ -32,92 +43,123 @@ impl LogView {
         })
     }
 
-    /// Returns whether `range`, the result of a read at `offset`, is known to be intact. Bytes that were recently written or verified are
-    /// trusted. If verification is needed, it is done now if `verifies` is true. Otherwise the result is `Ok(false)`.
-    pub(super) fn confirm_range_is_intact(
+    /// Whether `range`, the result of a lookup of `offset`, needs no verification, because its bytes were recently written or verified.
+    pub(super) fn is_range_trusted(
         &self,
-        expected: SegmentExpectations<'_>,
-        (offset, start): (Offset, ReadStart),
+        segment: VisibleSegment<'_>,
+        offset: Offset,
         range: &FileRange,
-        verifies: bool,
-    ) -> Result<bool, ScanError> {
-        if expected.segment.segment.is_excerpt {
-            return Ok(true);
+    ) -> bool {
+        if segment.segment.is_excerpt {
+            return true;
         }
         if range.is_empty() && range.has_more {
             // The range is empty because the first batch exceeds the reader's size limit. A later read will fetch that batch, so there is
             // nothing to verify yet.
-            return Ok(true);
+            return true;
         }
-        // `max(1)` makes the verification include the first batch even if the range is empty. An empty range here means that this batch,
-        // according to its header, reaches beyond the read's upper bound. If that header is corrupt and nobody notices, later reads at
-        // this offset return nothing too.
-        let end = start.position + range.len.max(1);
-        let segment = expected.segment;
-        let (trust, now) = (
-            &segment.segment.trust,
-            segment.segment.home().monotonic_now(),
+        let Some(now) = segment.segment.home().monotonic_now() else {
+            return false;
+        };
+        let trust = &segment.segment.trust;
+        let bytes = range.bytes_to_verify();
+        let is_written = segment.index.is_some()
+            && self
+                .active
+                .written
+                .is_position_recently_written(trust, bytes.start, now);
+        let is_within = |known: VerifiedRange| {
+            known.offsets.start <= offset
+                && known.bytes.start <= bytes.start
+                && bytes.end <= known.bytes.end
+        };
+        (is_written && range.begins_by(offset))
+            || trust.recently_verified_range(now).is_some_and(is_within)
+    }
+
+    /// Verifies the `range` that [`LogView::locate`] has returned for `offset` on this view, unless its bytes are trusted.
+    ///
+    /// Set `wants_copy` if the bytes would be read again, as for encryption. [`FileRange::in_memory`] then has them, if a buffer is free.
+    ///
+    /// # Errors
+    /// The segment is damaged or cannot be read. A damaged segment is also marked for repair.
+    pub fn verify(
+        &self,
+        offset: Offset,
+        mut range: FileRange,
+        wants_copy: bool,
+    ) -> Result<FileRange, ReadError> {
+        let at = self.index_of_segment_containing(offset);
+        let Some((segment, base)) = self.segment_at_index(at).zip(range.base) else {
+            return Ok(range);
+        };
+        range.is_checked = true;
+        if self.is_range_trusted(segment, offset, &range) {
+            return Ok(range);
+        }
+        let now = segment.segment.home().monotonic_now();
+        let bytes = range.bytes_to_verify();
+        let from = if range.begins_by(offset) {
+            segment.boundary_at_or_before_position(bytes.start)
+        } else {
+            segment.boundary_at_or_before(offset)
+        };
+        // The header of the following batch confirms the offsets of the last one.
+        let read_end = bytes.end + HEADER_SIZE as u64;
+        let shared = SegmentCopy::with_shared_buffer();
+        let keeps_copy =
+            wants_copy && shared.is_some() && read_end <= from.position() + BUFFER_BYTES_MAX as u64;
+        let capacity = if keeps_copy {
+            BUFFER_BYTES_MAX
+        } else {
+            VERIFY_CHUNK_BYTES
+        };
+        let mut copy = shared.unwrap_or_default();
+
+        let fault = |source| segment.report_and_convert_error(source);
+        let file = segment.file().map_err(fault)?;
+        let mut reader = VerifyingBatchReader::new(
+            self.expected_segment_contents(at, segment),
+            file,
+            from,
+            capacity,
         );
-        let is_written = |now| {
-            segment.index.is_some()
-                && self
-                    .active
-                    .written
-                    .is_position_recently_written(trust, start.position, now)
-        };
-        // Recently written bytes need no verification, unless the first batch begins after `offset`. In that case, a damaged header may
-        // have made the lookup skip the right batch.
-        if start.base <= offset && now.is_some_and(is_written) {
-            return Ok(true);
+        reader.batch_reader().limit_read_ahead(read_end);
+        reader.batch_reader().swap_buffer(&mut copy.buffer);
+        let to = verify_batches(&mut reader, bytes).map_err(fault)?;
+        copy.range = reader.batch_reader().swap_buffer(&mut copy.buffer);
+
+        if keeps_copy {
+            range.copy = Some(Arc::new(copy));
         }
-        let known = now.and_then(|now| trust.recently_verified_range(now));
-        let known = known
-            .filter(|known| known.offsets.start <= offset && known.bytes.start <= start.position);
-        if known.as_ref().is_some_and(|known| end <= known.bytes.end) {
-            return Ok(true);
-        }
-        if !verifies {
-            return Ok(false);
-        }
-        let from = match known {
-            Some(known) if known.bytes.end == start.position && known.offsets.end <= offset => {
-                BatchBoundary::After(known.bytes.end, known.offsets.end)
-            }
-            _ => segment.boundary_at_or_before(offset),
-        };
-        let verified = verify_batches(expected, from, start.position, end)?;
         if let Some(now) = now {
-            trust.record_verified_range(verified, now);
+            let verified = VerifiedRange {
+                bytes: from.position()..to.position(),
+                offsets: from.offset().min(base)..to.offset(),
+            };
+            segment.segment.trust.record_verified_range(verified, now);
         }
-        Ok(true)
+        Ok(range)
     }
 }
 
-/// Verifies the batches between `from` and the byte position `end`, and checks that one of them begins at the byte position `start`.
+/// Verifies the batches up to the end of `bytes`, and checks that one of them begins where `bytes` begins. Returns the boundary after them.
 fn verify_batches(
-    expected: SegmentExpectations<'_>,
-    from: BatchBoundary,
-    start: u64,
-    end: u64,
-) -> Result<VerifiedRange, ScanError> {
-    let file = expected.segment.file()?;
-    let wanted = end.saturating_sub(from.position()) + crate::batch::HEADER_SIZE as u64;
-    let capacity = usize::try_from(wanted.min(VERIFY_CHUNK_BYTES)).unwrap_or_default();
-    let mut reader = VerifyingBatchReader::new(expected, file, from, capacity);
+    reader: &mut VerifyingBatchReader<'_>,
+    bytes: Range<u64>,
+) -> Result<BatchBoundary, ScanError> {
     let mut has_met_start = false;
-    while reader.next_boundary().position() < end {
-        has_met_start |= reader.next_boundary().position() == start;
+    while reader.next_boundary().position() < bytes.end {
+        has_met_start |= reader.next_boundary().position() == bytes.start;
         if !reader.verify_and_skip_batch()? {
             break;
         }
     }
     reader.verify_last_batch_offsets()?;
     if !has_met_start {
-        return Err(ScanError::Corrupt { position: start });
+        return Err(ScanError::Corrupt {
+            position: bytes.start,
+        });
     }
-    let to = reader.next_boundary();
-    Ok(VerifiedRange {
-        bytes: from.position()..to.position(),
-        offsets: from.offset()..to.offset(),
-    })
+    Ok(reader.next_boundary())
 }

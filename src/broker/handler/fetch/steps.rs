@@ -144,7 +144,7 @@ async fn read_on_disk_threads(
         let look: LogReadFn = if is_late {
             defer_read_unless_at_end
         } else {
-            read_blocking
+            blocking_read_for(cx)
         };
         let admitted = admitted.clone();
         let step = move || read_for_one_time_slice(&admitted, reading, look);
@@ -174,12 +174,15 @@ fn read_for_one_time_slice(
     reading
 }
 
-fn read_blocking(
-    log: &LogView,
-    offset: Offset,
-    limits: ReadLimits,
-) -> Result<Option<FileRange>, ReadError> {
-    cold_reads::read_into_page_cache(log, offset, limits).map(Some)
+/// Returns the function that reads for this connection on a thread that may block. With TLS, it keeps the bytes that it has verified,
+/// because the connection cannot use `sendfile`.
+fn blocking_read_for(cx: &Context) -> LogReadFn {
+    let mut listeners = cx.broker.config.security.listeners.iter();
+    if listeners.any(|it| it.name == *cx.connection.listener && it.tls.is_some()) {
+        |log, offset, limits| cold_reads::read_into_page_cache(log, offset, limits, true).map(Some)
+    } else {
+        |log, offset, limits| cold_reads::read_into_page_cache(log, offset, limits, false).map(Some)
+    }
 }
 
 /// Returns `None`, which defers the read, if `offset` is below `limits.upper_bound`. Otherwise there are no records to return, so the
