@@ -98,16 +98,16 @@ def produce_with_java(server: Server, topic: str, size: int, count: int) -> Work
 
 
 def latencies(server: Server, topic: str, rate: int, seconds: float) -> list[float]:
-    """Milliseconds from when a record of 100 bytes was due until a consumer had it, sorted."""
+    """Milliseconds from when a record of 100 bytes was due until a consumer had it, in the order of the records."""
     probe = TOOLS / ("nats-latency" if isinstance(server, Nats) else "latency")
-    return sorted(int(line) / 1000 for line in run(probe, server.addresses, topic, rate, int(rate * seconds)).split())
+    return [int(line) / 1000 for line in run(probe, server.addresses, topic, rate, int(rate * seconds)).split()]
 
 
-def acknowledgements(server: Server, topic: str, rate: int, seconds: float, in_flight: int) -> tuple[Work, list[float]]:
-    """Writes keyed records of 1 KiB. Also returns the milliseconds from when each was due until it was acknowledged, sorted."""
-    printed = run(TOOLS / "acknowledgements", server.addresses, topic, rate, int(rate * seconds), in_flight, timeout=300 + 10 * seconds)
+def acknowledgements(server: Server, topic: str, rate: int, seconds: float) -> tuple[Work, list[float]]:
+    """Writes keyed records of 1 KiB. Also returns the milliseconds from when each was due until it was acknowledged."""
+    printed = run(TOOLS / "acknowledgements", server.addresses, topic, rate, int(rate * seconds), timeout=300 + 10 * seconds)
     taken = [int(line) / 1000 for line in printed.split()]
-    return Work(len(taken), max(index / rate + ms / 1000 for index, ms in enumerate(taken, 1))), sorted(taken)
+    return Work(len(taken), max(index / rate + ms / 1000 for index, ms in enumerate(taken, 1))), taken
 
 
 def number(pattern: str, printed: str) -> float:

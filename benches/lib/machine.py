@@ -30,6 +30,16 @@ def cpu_seconds(pid: int) -> float:
     return time.clock_gettime((~pid << 3) | 2)
 
 
+def thread_seconds(pid: int, name: str) -> float:
+    """The CPU time of the threads whose names contain `name`."""
+    nanoseconds = 0
+    for path in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if name in (path / "comm").read_text():
+                nanoseconds += int((path / "schedstat").read_text().split()[0])
+    return nanoseconds / 1e9
+
+
 def timeslices(pids: list[int]) -> Counter[Path]:
     """How often each thread of these processes was switched to."""
     counts: Counter[Path] = Counter()

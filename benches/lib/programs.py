@@ -13,6 +13,7 @@ from lab.proof import output
 
 from . import PROBES, TOOLS
 
+LINTS = ("-Wall", "-Wextra", "-Werror", "-fanalyzer")
 NATS = ("github.com/nats-io/nats-server/v2@v2.15.3", "github.com/nats-io/natscli/nats@v0.5.0")
 
 
@@ -54,16 +55,17 @@ def librdkafka() -> None:
     link = [library, *files(WORK / "rust", "**/libzstd.a", "**/libz.a"), "-l:libz.so.1", "-lm", "-lpthread", "-ldl"]
     cc("rdkafka_performance", library.parents[1] / "examples/rdkafka_performance.c", "-w", "-I", library.parent, *link)
     for probe in ("latency", "acknowledgements"):
-        cc(probe, PROBES / f"{probe}.c", "-Wall", "-Wextra", "-Werror", "-fanalyzer", "-isystem", library.parent, *link)
+        cc(probe, PROBES / f"{probe}.c", *LINTS, "-isystem", library.parent, *link)
 
 
 def librdkafka_tls() -> None:
-    """rdkafka_performance on the librdkafka of the Python client, which has TLS and SCRAM."""
+    """rdkafka_performance and our services on the librdkafka of the Python client, which has TLS and SCRAM."""
     sources = static_librdkafka().parent
     install("python")
     library = files(WORK / "venv", "lib/**/librdkafka*.so*")[0]
-    cc("rdkafka_performance_tls", sources.parent / "examples/rdkafka_performance.c", "-w", "-I", sources, library,
-       f"-Wl,-rpath,{library.parent}", "-lm", "-lpthread")
+    link = [library, f"-Wl,-rpath,{library.parent}", "-lm", "-lpthread"]
+    cc("rdkafka_performance_tls", sources.parent / "examples/rdkafka_performance.c", "-w", "-I", sources, *link)
+    cc("services", PROBES / "services.c", *LINTS, "-isystem", sources, *link)
 
 
 def java_probes() -> None:

@@ -14,6 +14,7 @@ from lab.install import need
 
 from . import clients, machine
 from .clients import Work, ready_topic
+from .fairness import has_fallen_behind, warm_up
 from .programs import setup
 from .servers import Broker, Kafka, Nats, Server
 
@@ -24,6 +25,11 @@ CPU_SYNCED = "CPU s/GB with writeback"
 ACHIEVED = "acknowledged/s"
 #: System calls are counted in a run of their own with this share of the work, because strace slows the server down.
 TRACED_SHARE = 0.03
+PERCENTILES = {f"p{percent} ms": percent for percent in (50, 99, 99.9)}
+
+
+def percentile(values: Sequence[float], percent: float) -> float:
+    return sorted(values)[int(len(values) * percent / 100)]
 
 
 @dataclass
@@ -32,9 +38,17 @@ class Results:
     values: dict[str, dict[str, dict[str, list[float]]]] = field(default_factory=dict)
     #: Every latency in milliseconds, by row and server.
     latencies: dict[str, dict[str, list[float]]] = field(default_factory=dict)
+    #: The rows and servers that fell behind in some turn. They have no latencies, which would only measure the length of the run.
+    behind: list[tuple[str, str]] = field(default_factory=list)
 
     def of(self, row: str, measure: str, server: str) -> list[float]:
         return self.values.get(row, {}).get(measure, {}).get(server, [])
+
+    def drop_backlogs(self) -> None:
+        for row, server in set(self.behind):
+            del self.latencies[row][server]
+            for measure in PERCENTILES:
+                del self.values[row][measure][server]
 
 
 @dataclass
@@ -58,6 +72,15 @@ class Rows:
         if self.wants(row):
             self.results.values.setdefault(self.named(row), {}).setdefault(measure, {}).setdefault(self.server.name, []).append(value)
 
+    def note_latencies(self, row: str, taken: list[float]) -> None:
+        if not self.wants(row):
+            return
+        if has_fallen_behind(taken):
+            self.results.behind.append((self.named(row), self.server.name))
+        self.results.latencies.setdefault(self.named(row), {}).setdefault(self.server.name, []).extend(taken)
+        for measure, percent in PERCENTILES.items():
+            self.note(row, measure, percentile(taken, percent))
+
 
 class Turn(Rows):
     def run(self) -> None:
@@ -69,7 +92,7 @@ class Turn(Rows):
         time.sleep(1)
         self.note("memory", "MiB idle", server.memory())
         if isinstance(server, Kafka):
-            self.warm_up()
+            warm_up(self.warming_round, rounds_min=4)
         if isinstance(server, Broker | Nats):
             self.stock_client("1 KiB", 1024, 1_000_000)
             if is_alone:
@@ -86,16 +109,19 @@ class Turn(Rows):
         if is_alone and isinstance(server, Broker):
             self.durable("durable 1 KiB, 100 partitions", server.durable, 5000, 180)
 
-    def warm_up(self) -> None:
-        """Lets the JVM compile the paths of large and of small requests."""
+    def warming_round(self) -> float:
+        """Lets the JVM compile the paths of large and of small requests, and returns the CPU time that they took."""
         setup("librdkafka")
+        share = self.scale / self.server.nodes
         topic = ready_topic(self.server)
-        clients.produce(self.server, topic, 100, 2_000_000)
-        clients.consume(self.server, topic, 2_000_000)
+        before = self.server.cpu_seconds()
+        clients.produce(self.server, topic, 100, int(2_000_000 * share))
+        clients.consume(self.server, topic, int(2_000_000 * share))
         for codec in ("lz4", "zstd"):
-            clients.replay(self.server, topic, codec=codec, requests=200)
-        clients.replay(self.server, topic, records=1, requests=20_000, seconds=10 * self.scale)
-        clients.latencies(self.server, ready_topic(self.server), 2000 // self.server.nodes, 10 * self.scale)
+            clients.replay(self.server, topic, codec=codec, requests=int(200 * share))
+        clients.replay(self.server, topic, records=1, requests=int(10_000 * share))
+        clients.latencies(self.server, ready_topic(self.server), 1000 // self.server.nodes, 10 * self.scale)
+        return self.server.cpu_seconds() - before
 
     def stock_client(self, what: str, size: int, count: int, partitions: int = 1) -> None:
         server = self.server
@@ -204,9 +230,7 @@ class Turn(Rows):
         if not self.wants(row):
             return
         setup("librdkafka")
-        # Kafka handles one request of a connection at a time. More would only wait in its socket, instead of joining a batch.
-        in_flight = 1 if isinstance(self.server, Kafka) else 1_000_000
-        load = partial(clients.acknowledgements, self.server, ready_topic(self.server, 100, [setting]), rate, in_flight=in_flight)
+        load = partial(clients.acknowledgements, self.server, ready_topic(self.server, 100, [setting]), rate)
         os.sync()
         # This run warms up the server and is not counted.
         load(5 * self.scale)
@@ -215,8 +239,3 @@ class Turn(Rows):
         self.note(row, ACHIEVED, work.records / work.seconds)
         self.note(row, "cores", (self.server.cpu_seconds() - before) / work.seconds)
         self.note_latencies(row, taken)
-
-    def note_latencies(self, row: str, taken: list[float]) -> None:
-        self.results.latencies.setdefault(self.named(row), {}).setdefault(self.server.name, []).extend(taken)
-        for percent in (50, 99, 99.9):
-            self.note(row, f"p{percent} ms", taken[int(len(taken) * percent / 100)])

@@ -42,6 +42,8 @@ class Server:
     def __init__(self, nodes: int = 1, config: Sequence[str] = (), **options: Any) -> None:
         self.nodes, self.config, self.options = nodes, config, options
         self.topics = (f"t{number}" for number in itertools.count())
+        #: Returns the further options of the node with a number.
+        self.each: Callable[[int], dict[str, Any]] = lambda _: {}
 
     @property
     def addresses(self) -> str:
@@ -56,8 +58,8 @@ class Server:
         with ExitStack() as stack:
             self.home = stack.enter_context(workdir(keep_on_failure=False))
             self.members: list[lab.server.Server] = (
-                Cluster(self.home, self.config, self.nodes, self.kind, **self.options).nodes if self.nodes > 1
-                else [self.kind(self.home / "node", self.config, **self.options)])
+                Cluster(self.home, self.config, self.nodes, self.kind, self.each, **self.options).nodes if self.nodes > 1
+                else [self.kind(self.home / "node", self.config, **self.options, **self.each(1))])
             self.start()
             self.cleanup = stack.pop_all()
         return self
@@ -172,7 +174,12 @@ class Kafka(Broker):
     durable = "flush.messages=1"
 
     def __init__(self, nodes: int = 1, config: Sequence[str] = (), jvm: Sequence[str] = lab.kafka.STOCK_JVM, **options: Any) -> None:
-        super().__init__(nodes, config, jvm=jvm, **options)
+        # A compiler thread that exited would leave its time in the total.
+        super().__init__(nodes, config, jvm=[*jvm, "-XX:-UseDynamicNumberOfCompilerThreads"], **options)
+
+    def cpu_seconds(self) -> float:
+        """Without the JVM's compiler, which has nothing left to do in a broker that has run for days."""
+        return super().cpu_seconds() - sum(machine.thread_seconds(pid, "CompilerThre") for pid in self.pids())
 
 
 class Nats(Server):

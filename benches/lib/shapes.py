@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
@@ -34,10 +33,6 @@ DURABLE = {1: ("shape: page cache, 1 partition", "shape: flush on ack, 1 partiti
 ROWS = {1: [ALONE, ONE_READER, MANY_READERS, SESSION, LIBRDKAFKA], 3: [ALONE, *DURABLE[1], *DURABLE[100], BESIDE_IDLE]}
 
 Reading = Callable[[Partitions, str], AbstractContextManager[readers.Receive]]
-
-
-def selects_only_shapes(pattern: str) -> bool:
-    return bool(re.fullmatch(r"\^?shape[^|]*", pattern))
 
 
 @dataclass

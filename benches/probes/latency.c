@@ -17,7 +17,9 @@ struct load {
 };
 
 static rd_kafka_topic_t *open_topic(rd_kafka_type_t kind, const char *brokers, const char *name) {
-    return rd_kafka_topic_new(open_client(kind, brokers, rd_kafka_conf_new()), name, NULL);
+    rd_kafka_conf_t *conf = rd_kafka_conf_new();
+    if (kind == RD_KAFKA_PRODUCER) set(conf, "linger.ms", "0");
+    return rd_kafka_topic_new(open_client(kind, brokers, conf), name, NULL);
 }
 
 static void write_record(rd_kafka_topic_t *topic, int64_t due) {

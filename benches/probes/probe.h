@@ -31,7 +31,6 @@ static void set(rd_kafka_conf_t *conf, const char *key, const char *value) {
 static rd_kafka_t *open_client(rd_kafka_type_t kind, const char *brokers, rd_kafka_conf_t *conf) {
     char error[256];
     set(conf, "bootstrap.servers", brokers);
-    if (kind == RD_KAFKA_PRODUCER) set(conf, "linger.ms", "0");
     rd_kafka_t *client = rd_kafka_new(kind, conf, error, sizeof error);
     if (!client) fail(error);
     return client;
