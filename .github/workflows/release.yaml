@@ -35,7 +35,7 @@ jobs:
           docs/deploy/deb --no-build --no-strip --target "$PROCESSOR-unknown-linux-gnu" --output target/archives/
       - name: Try the installer and the wheel with this archive
         run: |
-          export ARCHIVES=target/archives OTTLA_BIN="target/$PROCESSOR-unknown-linux-gnu/release/ottla"
+          export ARCHIVES=target/archives OTTLA_BIN="target/$PROCESSOR-unknown-linux-gnu/dist/ottla"
           tests/prove --strict install/release-downloads
       - uses: actions/upload-artifact@v4
         with:
@@ -46,7 +46,7 @@ jobs:
         run: |
           docker build --file docs/deploy/Dockerfile --tag "ottla:$PROCESSOR" .
           docker run --detach --name node --publish 127.0.0.1:9092:9092 --env OTTLA_OPEN_TO_ALL=true "ottla:$PROCESSOR"
-          "target/$PROCESSOR-unknown-linux-gnu/release/ottla" cluster health --wait
+          "target/$PROCESSOR-unknown-linux-gnu/dist/ottla" cluster health --wait
           docker stop node
           docker save --output "image-$PROCESSOR.tar" "ottla:$PROCESSOR"
       - if: vars.IMAGE_REGISTRY != ''

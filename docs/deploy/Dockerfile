@@ -2,12 +2,12 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --bin ottla
+RUN cargo build --profile dist --locked --bin ottla
 
 FROM debian:bookworm-slim
 # A node needs certificate authorities to reach an object store or a token issuer over HTTPS.
 RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
-COPY --from=build /src/target/release/ottla /usr/local/bin/ottla
+COPY --from=build /src/target/dist/ottla /usr/local/bin/ottla
 RUN useradd --system --uid 10001 ottla && install -d -o ottla -g ottla /home/ottla
 COPY docs/deploy/image /usr/local/lib/ottla
 RUN /usr/local/lib/ottla/install

@@ -16,10 +16,10 @@ from lab.proof import check, has_shared, run, say, shared, size
 from lab.releases import FIRST_RELEASE, RELEASES, Release
 
 
-def built(program: str, *selection: str) -> str:
-    """Builds a program of the workspace with the release profile and returns its path."""
-    run("cargo", "build", "--release", "--quiet", *selection, "--bin", program, cwd=ROOT, env=environment())
-    return str(TARGET / "release" / program)
+def built(program: str, *selection: str, profile: str = "release") -> str:
+    """Builds a program of the workspace and returns its path."""
+    run("cargo", "build", f"--profile={profile}", "--quiet", *selection, "--bin", program, cwd=ROOT, env=environment())
+    return str(TARGET / profile / program)
 
 
 def named(variable: str) -> str | None:

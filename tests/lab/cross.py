@@ -20,4 +20,4 @@ def toolchain() -> dict[str, str]:
         "CARGO_TARGET_DIR": str(BUILDS),
         # The build for ARM needs this to compile the standard library. If only that build had it, the macros would be compiled again.
         "RUSTC_BOOTSTRAP": "1",
-    } | ({} if IS_FULL else {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "0", "CFLAGS": "-O0 -g0"})
+    } | ({} if IS_FULL else {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "0", "CARGO_PROFILE_DIST_LTO": "off", "CFLAGS": "-O0 -g0"})
