@@ -103,9 +103,9 @@ def latencies(server: Server, topic: str, rate: int, seconds: float) -> list[flo
     return [int(line) / 1000 for line in run(probe, server.addresses, topic, rate, int(rate * seconds)).split()]
 
 
-def acknowledgements(server: Server, topic: str, rate: int, seconds: float) -> tuple[Work, list[float]]:
+def acknowledgements(server: Server, topic: str, rate: int, seconds: float, in_flight: int) -> tuple[Work, list[float]]:
     """Writes keyed records of 1 KiB. Also returns the milliseconds from when each was due until it was acknowledged."""
-    printed = run(TOOLS / "acknowledgements", server.addresses, topic, rate, int(rate * seconds), timeout=300 + 10 * seconds)
+    printed = run(TOOLS / "acknowledgements", server.addresses, topic, rate, int(rate * seconds), in_flight, timeout=300 + 10 * seconds)
     taken = [int(line) / 1000 for line in printed.split()]
     return Work(len(taken), max(index / rate + ms / 1000 for index, ms in enumerate(taken, 1))), taken
 

@@ -15,9 +15,9 @@ from lab.proof import check
 
 from . import TOOLS, clients, machine
 from .clients import Work
-from .fairness import warm_up
+from .fairness import percentile, warm_up
 from .programs import setup
-from .rows import CPU, RATE, Rows, percentile
+from .rows import CPU, RATE, Rows
 from .secured import LOGIN, PLAIN, TLS, Secured, secured
 from .servers import Broker, Kafka
 
@@ -34,7 +34,7 @@ CONSUME = "production: bulk consume"
 LATER = f"{CONSUME} later"
 LATER_PLAIN = f"{LATER}, no TLS"
 MEMORY = "production: memory"
-SMALL_ROWS = [SERVICES, LOGINS, HIGHEST_RATE, JAVA]
+SMALL_ROWS = [SERVICES, LOGINS, HIGHEST_RATE, JAVA, MEMORY]
 BULK_ROWS = [PRODUCE, CONSUME, LATER, LATER_PLAIN]
 
 PRODUCERS = 16
@@ -79,7 +79,7 @@ class Production(Rows):
             self.note(MEMORY, PEAK, self.server.memory("VmHWM"))
 
     def small_records(self, site: Secured) -> None:
-        if self.wants(SERVICES):
+        if self.wants(SERVICES) or self.wants(MEMORY):
             with self.clients([TOOLS / "services", site.addresses(TLS)], site.librdkafka_settings(TLS)) as load:
                 self.fixed_rate(SERVICES, load)
         if self.wants(LOGINS) or self.wants(HIGHEST_RATE):
@@ -125,6 +125,7 @@ class Production(Rows):
             is_cold = is_kafka and not self.has_served_small_records
             warm_up(lambda: load(rate, 10).cpu_microseconds, rounds_min=12 if is_cold else 4)
         self.has_served_small_records = True
+        os.sync()
         measured = load(rate, 20)
         self.note(row, CPU_RECORD, measured.cpu_microseconds)
         self.note_latencies(row, measured.latencies)

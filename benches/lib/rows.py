@@ -14,7 +14,7 @@ from lab.install import need
 
 from . import clients, machine
 from .clients import Work, ready_topic
-from .fairness import has_fallen_behind, warm_up
+from .fairness import has_fallen_behind, percentile, warm_up
 from .programs import setup
 from .servers import Broker, Kafka, Nats, Server
 
@@ -26,10 +26,6 @@ ACHIEVED = "acknowledged/s"
 #: System calls are counted in a run of their own with this share of the work, because strace slows the server down.
 TRACED_SHARE = 0.03
 PERCENTILES = {f"p{percent} ms": percent for percent in (50, 99, 99.9)}
-
-
-def percentile(values: Sequence[float], percent: float) -> float:
-    return sorted(values)[int(len(values) * percent / 100)]
 
 
 @dataclass
@@ -107,7 +103,9 @@ class Turn(Rows):
             self.latency("end to end", rate, 10)
         self.note("memory", "MiB at most", server.memory("VmHWM"))
         if is_alone and isinstance(server, Broker):
-            self.durable("durable 1 KiB, 100 partitions", server.durable, 5000, 180)
+            # Kafka handles one request of a connection at a time, so it does best with the first setting. The second is the default.
+            self.durable("durable 1 KiB, 100 partitions, 1 in flight", server.durable, 5000, 90, in_flight=1)
+            self.durable("durable 1 KiB, 100 partitions", server.durable, 5000, 90, in_flight=1_000_000)
 
     def warming_round(self) -> float:
         """Lets the JVM compile the paths of large and of small requests, and returns the CPU time that they took."""
@@ -225,12 +223,12 @@ class Turn(Rows):
         os.sync()
         self.note_latencies(row, clients.latencies(self.server, topic, rate, seconds * self.scale))
 
-    def durable(self, row: str, setting: str, rate: int, seconds: float) -> None:
+    def durable(self, row: str, setting: str, rate: int, seconds: float, in_flight: int) -> None:
         """Keyed records at a fixed rate, whose acknowledgements wait for the disk."""
         if not self.wants(row):
             return
         setup("librdkafka")
-        load = partial(clients.acknowledgements, self.server, ready_topic(self.server, 100, [setting]), rate)
+        load = partial(clients.acknowledgements, self.server, ready_topic(self.server, 100, [setting]), rate, in_flight=in_flight)
         os.sync()
         # This run warms up the server and is not counted.
         load(5 * self.scale)

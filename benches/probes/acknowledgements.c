@@ -1,4 +1,4 @@
-// Acknowledgement latency of keyed records of 1 KiB through librdkafka: acknowledgements BROKERS TOPIC RATE COUNT.
+// Acknowledgement latency of keyed records of 1 KiB through librdkafka: acknowledgements BROKERS TOPIC RATE COUNT IN_FLIGHT.
 // Prints one latency a line, in microseconds, in the order in which the records were due.
 //
 // Open loop: record i is due at start + i / RATE and its latency counts from then, however late it was sent.
@@ -46,12 +46,11 @@ static void run(rd_kafka_t *client, struct load load) {
 }
 
 int main(int count, char **words) {
-    if (count != 5 || atoll(words[3]) < 1 || atoll(words[4]) < 1) fail("acknowledgements BROKERS TOPIC RATE COUNT");
+    if (count != 6 || atoll(words[3]) < 1 || atoll(words[4]) < 1) fail("acknowledgements BROKERS TOPIC RATE COUNT IN_FLIGHT");
     rd_kafka_conf_t *conf = rd_kafka_conf_new();
     rd_kafka_conf_set_dr_msg_cb(conf, note_delivery);
     set(conf, "linger.ms", "0");
-    // Kafka handles one request of a connection at a time. More would only wait in its socket, instead of joining a batch.
-    set(conf, "max.in.flight", "1");
+    set(conf, "max.in.flight", words[5]);
     rd_kafka_t *client = open_client(RD_KAFKA_PRODUCER, words[1], conf);
     struct load load = {rd_kafka_topic_new(client, words[2], NULL), atoll(words[3]), atoll(words[4]), NULL};
     load.times = calloc(load.count, sizeof *load.times);
