@@ -99,10 +99,14 @@ impl LogView {
         }
         let now = segment.segment.home().monotonic_now();
         let bytes = range.bytes_to_verify();
-        let from = if range.begins_by(offset) {
-            segment.boundary_at_or_before_position(bytes.start)
-        } else {
-            segment.boundary_at_or_before(offset)
+        let trust = &segment.segment.trust;
+        let from = match now.and_then(|now| trust.recently_verified_range(now)) {
+            // Continuing the previous verification saves a sequential reader from repeating it if the index is sparse or missing.
+            Some(known) if known.bytes.end == bytes.start && known.offsets.end <= offset => {
+                BatchBoundary::After(known.bytes.end, known.offsets.end)
+            }
+            _ if range.begins_by(offset) => segment.boundary_at_or_before_position(bytes.start),
+            _ => segment.boundary_at_or_before(offset),
         };
         // The header of the following batch confirms the offsets of the last one.
         let read_end = bytes.end + HEADER_SIZE as u64;
@@ -137,7 +141,7 @@ impl LogView {
                 bytes: from.position()..to.position(),
                 offsets: from.offset().min(base)..to.offset(),
             };
-            segment.segment.trust.record_verified_range(verified, now);
+            trust.record_verified_range(verified, now);
         }
         Ok(range)
     }

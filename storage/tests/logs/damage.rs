@@ -119,8 +119,12 @@ fn read_batches(
 ) -> Result<(Vec<Vec<u8>>, AbortedRanges), ReadError> {
     let (mut batches, mut aborted, mut at) = (Vec::new(), BTreeSet::new(), offsets.start);
     while at < offsets.end {
-        let range = view.read(at, read_limits(200))?;
+        let wants_copy = at.get() % 2 == 0;
+        let range = view.verify(at, view.locate(at, read_limits(200))?, wants_copy)?;
         assert!(!range.is_empty(), "a reader is stuck at {at}");
+        if let Some(copy) = range.in_memory(range.position()..range.position() + range.len()) {
+            assert_eq!(copy, range.read_to_vec().unwrap());
+        }
         aborted.extend(
             view.aborted_in(at, &range)?
                 .iter()
@@ -862,6 +866,19 @@ fn s9_reads_skip_the_crc_check_only_for_recently_written_or_verified_bytes() {
     corrupt_byte(&*bench.fs, &file(FIRST_SEGMENT_NAME), 70);
     log.view().distrust();
     assert!(log.view().read(offset(0), read_limits(1000)).is_err() && log.view().is_suspect());
+}
+
+/// The first batch is damaged after its verification, so a read that verified it again would fail.
+#[test]
+fn a_sequential_reader_verifies_each_batch_once_even_without_index_entries() {
+    let (_disk, bench, mut log) = open(&Arc::default());
+    append_many(&mut log, 3);
+    bench.clock.advance(Duration::from_secs(10));
+    let view = log.view();
+    let first = view.read(offset(0), read_limits(1)).unwrap();
+    corrupt_byte(&*bench.fs, &file(FIRST_SEGMENT_NAME), 65);
+    let next = view.offset_after(&first).unwrap().unwrap();
+    assert!(!view.read(next, read_limits(1)).unwrap().is_empty());
 }
 
 #[test]
