@@ -2,6 +2,7 @@
 
 mod administration;
 mod audit;
+mod buffers;
 mod certificates;
 mod console;
 mod history;

@@ -7,7 +7,8 @@ use std::time::Duration;
 use ottla_sim_disk::SimDisk;
 use ottla_storage::batch::{BatchBuilder, Batches, Compression, CompressionLevels, NewRecord};
 use ottla_storage::log::{
-    FollowerAppendError, LeaderAppend, LogConfig, PrepareError, Prepared, SegmentConfig,
+    FollowerAppendError, LeaderAppend, LogConfig, PartitionLog, PrepareError, Prepared,
+    SegmentConfig,
 };
 use ottla_storage::producer_state::{AppendOrigin, TxnContext};
 use ottla_storage::time::WallMillis;
@@ -570,6 +571,24 @@ fn a_truncation_to_the_log_end_removes_epochs_without_records() {
     );
     assert_eq!(log.view().last_epoch(), Some(epoch(1)));
     assert_eq!(contents(&log).len(), 1);
+}
+
+#[test]
+fn the_copy_of_a_small_append_does_not_outlive_its_truncation() {
+    let (_disk, bench, mut log) = crate::compaction::support::open(&small_config());
+    let has_true_copy = |log: &PartitionLog| {
+        let range = log.view().read(offset(1), read_limits(1000)).unwrap();
+        let copy = range.in_memory(range.position()..range.position() + range.len());
+        copy.map(|copy| copy == range.read_to_vec().unwrap())
+    };
+    append_values(&mut log, epoch(1), &["kept"]);
+    append_values(&mut log, epoch(1), &["old"]);
+    assert_eq!(has_true_copy(&log), Some(true));
+    log.truncate_to(offset(1), arrival().now).unwrap();
+    bench.settle();
+    let replacement = replicated_batch(offset(1), epoch(2), &["new"]);
+    log.append_as_follower(&replacement, arrival().now).unwrap();
+    assert_eq!(has_true_copy(&log), None);
 }
 
 /// KAFKA-7415: the leader epoch cache keeps an epoch even if no record was written in that epoch.
