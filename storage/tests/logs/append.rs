@@ -359,7 +359,7 @@ fn a_lookup_finds_the_first_record_at_or_after_a_timestamp() {
     }
     bench.dir.run_pending();
     let timestamps: Vec<_> = (0..50_i64).map(|i| 1_000_000 + i + i % 3).collect();
-    let check = |log: &ottla_storage::log::PartitionLog| {
+    let check = |log: &PartitionLog| {
         for target in 999_990..1_000_060 {
             let wanted = timestamps.iter().position(|timestamp| *timestamp >= target);
             let found = log
