@@ -37,6 +37,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_wire::api::ApiKey;
 use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use tokio::time::{Instant, sleep};
 
@@ -163,7 +164,15 @@ impl Client {
                 break;
             };
             match link.send(request, held).await {
-                Err(error @ (ClientError::Connect { .. } | ClientError::Handshake { .. })) => {
+                // A connection begins with ApiVersions, so none of these brokers has received a request that changes anything.
+                Err(
+                    error @ (ClientError::Connect { .. }
+                    | ClientError::Handshake { .. }
+                    | ClientError::Timeout {
+                        api: ApiKey::ApiVersions,
+                        ..
+                    }),
+                ) => {
                     unreachable.get_or_insert(error);
                 }
                 outcome => {

@@ -58,3 +58,12 @@ fn an_array_longer_than_its_answer() {
     let answer = &[0, 0, 0, 10, 0, 0, 0, 0, 0, 35, 0x7f, 0xff, 0xff, 0xff];
     assert_refused(answer, &["ApiVersions", "cannot be read"]);
 }
+
+/// A frozen or starting node accepts connections. Commands failed if it was the first in the list.
+#[test]
+fn a_bootstrap_address_that_accepts_but_never_answers_is_passed_over() {
+    let lab = crate::lab::Lab::start();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let first = silent.local_addr().unwrap();
+    lab.run(&format!("topic list -b {first},{}", lab.address(1)), "");
+}
