@@ -120,6 +120,25 @@ impl Comparison {
         })
     }
 
+    /// For a value that is not the wanted one, says how the condition would have to be written to match it.
+    pub(super) fn near_miss(&self, found: &Value) -> Option<&'static str> {
+        let Self::Equal(wanted) = self else {
+            return None;
+        };
+        match found {
+            Value::Array(elements) if elements.iter().any(|it| wanted.equals(it)) => Some(
+                "is an array that contains the value; add `[*]` to the path to compare its elements",
+            ),
+            Value::Bool(truth) if wanted.text.eq_ignore_ascii_case(&truth.to_string()) => {
+                Some("is a boolean; write `true` and `false` in lower case")
+            }
+            Value::String(text) if text.eq_ignore_ascii_case(&wanted.text) => {
+                Some("differs from the value only in case, which --field does not ignore")
+            }
+            _ => None,
+        }
+    }
+
     /// The wanted text, if it looks as if it was meant as a pattern, another operator or several conditions.
     pub(super) fn doubtful_text(&self) -> Option<&str> {
         const MARKS: [&str; 7] = ["*", "|", "&&", " and ", " or ", " AND ", " OR "];
@@ -129,6 +148,9 @@ impl Comparison {
             return None;
         };
         let is_doubtful = text.starts_with(['=', '<', '>', '~', '!'])
+            || text
+                .split_once([',', ';', '&'])
+                .is_some_and(|(_, rest)| rest.contains(['=', '<', '>']))
             || MARKS.into_iter().any(|mark| text.contains(mark));
         is_doubtful.then_some(text.as_str())
     }

@@ -14,6 +14,8 @@ enum Outcome {
     Absent,
     Incomparable,
     Unmet,
+    /// The text says what stands in the way.
+    NearlyMet(&'static str),
     Met,
 }
 
@@ -38,10 +40,13 @@ impl Outcome {
             (Self::Incomparable, _) => {
                 Some(format!("no searched record has a number in the {subject}"))
             }
+            (Self::NearlyMet(reason), _) => {
+                Some(format!("in some records, the {subject} {reason}"))
+            }
             (Self::Met, Some(Comparison::Equal(_))) => None,
             _ => Some(format!(
                 "the {subject} was compared with the plain text `{}`; the operators are = != < <= > >=, \
-                 and there are no patterns",
+                 there are no patterns, and each condition needs a flag of its own",
                 comparison?.doubtful_text()?
             )),
         }
@@ -114,8 +119,18 @@ impl FieldCondition {
 
     fn judge(&self, json: &Value, decimals: &[String]) -> Outcome {
         let is_decimal = self.path.mentions(decimals);
-        let values = self.path.follow(json).into_iter();
-        let outcome = Outcome::of(values.map(|found| self.comparison.holds_for(found, is_decimal)));
+        let values = self.path.follow(json);
+        let mut outcome = Outcome::of(
+            values
+                .iter()
+                .map(|found| self.comparison.holds_for(found, is_decimal)),
+        );
+        if let Some(reason) = values
+            .iter()
+            .find_map(|found| self.comparison.near_miss(found))
+        {
+            outcome = outcome.max(Outcome::NearlyMet(reason));
+        }
         let Some((path, wanted)) = &self.verbatim else {
             return outcome;
         };
@@ -188,7 +203,7 @@ mod tests {
             "user": {"id": 7}, "items": [{"name": "tea"}, {"name": "rum"}], "total": 150, "status": "PAID",
             "price": "1250.50", "version": "1.10", "id": 9_007_199_254_740_993_u64,
             "at": "2026-01-31T08:00:00.0005Z", "ms": 1_769_846_400_000_u64,
-            "a.b": {"c": 1}, "a<b": 1, "kg[0]": 2, "$type": "x", "cell": "=SUM", "a/b": 3,
+            "a.b": {"c": 1}, "a<b": 1, "kg[0]": 2, "$type": "x", "cell": "=SUM", "a/b": 3, "tags": ["x"], "ok": true,
         });
         let mut condition: FieldCondition = text.parse().unwrap();
         let is_met = condition.check(Some(&order), &["price".to_owned()]);
@@ -222,6 +237,10 @@ mod tests {
             ("total>2026-01-31", "a date"),
             ("total=>100", "plain text `>100`"),
             ("status=PA*", "plain text"),
+            ("status=PAID,total=150", "a flag of its own"),
+            ("tags=x", "add `[*]`"),
+            ("ok=True", "lower case"),
+            ("status=paid", "only in case"),
         ] {
             let (is_met, doubt) = judge(text);
             assert!(!is_met && doubt.unwrap().contains(words), "{text}");
