@@ -176,7 +176,7 @@ impl Monitor {
         let Some(broker) = self.serving_broker() else {
             return Vec::new();
         };
-        let (groups, coverage) = lag::of_groups(broker, &self.carriers, |_| true).await;
+        let (groups, coverage) = lag::of_groups(broker, &self.carriers).await;
         self.latest_lag.lock().note(clock::mono(), coverage);
         groups
     }

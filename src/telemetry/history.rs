@@ -103,7 +103,7 @@ pub enum Figure {
     BehindMs,
     /// The number of partitions that got a new leader. That leader counts them.
     LeaderChanges,
-    /// Above zero if the lag leaves out a topic, because some of its partitions could not be measured.
+    /// Above zero if the lag may be too low, because a group or a partition could not be measured.
     UnknownLag,
 }
 

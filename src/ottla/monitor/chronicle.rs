@@ -15,7 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use self::events::Events;
 use self::shelf::{Shelf, Subject, has_traffic};
-use crate::telemetry::history::{Entry, Event, EventKind, Figure, Kind, Query, Scope, Series};
+use crate::telemetry::history::{
+    Entry, Event, EventKind, Figure, Kind, Query, STEP_MS, Scope, Series, Span,
+};
 use crate::telemetry::problems::Problem;
 
 const OF_LOGS: [Figure; 5] = [
@@ -123,11 +125,6 @@ impl Chronicle {
         self.events.note_problems(broker, now_ms, current);
     }
 
-    /// The groups that have a history here. A group appears once for each of its topics.
-    pub(super) fn groups(&self) -> impl Iterator<Item = &str> {
-        self.all_readers().map(|(group, ..)| group)
-    }
-
     /// Answers a query. `sees_lag` tells whether the caller may see a group's progress in a topic.
     pub(super) fn read(&self, query: &Query, sees_lag: &dyn Fn(&str, &str) -> bool) -> Vec<Entry> {
         let of_broker = |figure| Entry::Series(figure, self.broker.read(figure, query));
@@ -192,7 +189,12 @@ impl Chronicle {
                 Figure::Lag => Kind::Level,
                 _ => figure.kind(),
             };
-            let mut total = vec![None; query.points().len()];
+            let mut total = match (figure, &query.scope) {
+                (Figure::UnknownLag, Scope::Cluster | Scope::Topic(_)) => {
+                    self.read_missing_groups(query)
+                }
+                _ => vec![None; query.points().len()],
+            };
             for readers in groups.values() {
                 let mut of_group = Series::new();
                 for reader in readers {
@@ -203,6 +205,26 @@ impl Chronicle {
             entries.push(Entry::Series(figure, total));
         }
         entries
+    }
+
+    /// Marks the points at which whole groups may be missing, because no coordinator listed them or because a crash lost the samples.
+    fn read_missing_groups(&self, query: &Query) -> Series {
+        let mut series = self.broker.read(Figure::UnknownLag, query);
+        for crash in self.events.iter().filter(|it| it.kind == EventKind::Crash) {
+            // The crash came before the next save, and other brokers took the groups over soon after.
+            let taken_over_ms = crash.since_ms + Span::Day.step_ms() + STEP_MS;
+            let until_ms = crash
+                .until_ms
+                .map_or(taken_over_ms, |it| it.min(taken_over_ms));
+            for (point, value) in query.points().zip(&mut series) {
+                let last_sample_ms = query.span.end_ms(point);
+                let first_sample_ms = last_sample_ms - query.span.step_ms() + STEP_MS;
+                if crash.since_ms < last_sample_ms && first_sample_ms <= until_ms {
+                    *value = Some(1.0);
+                }
+            }
+        }
+        series
     }
 
     /// Each reader with its group and its topic. The name of a topic has no slash.

@@ -35,10 +35,6 @@ struct Watched {
 }
 
 impl History {
-    pub(super) fn has(&self, group: &str) -> bool {
-        self.0.contains_key(group)
-    }
-
     pub(super) fn of(&self, group: &str) -> Vec<(i64, u64)> {
         self.0
             .get(group)
@@ -137,10 +133,10 @@ mod tests {
         assert_eq!(history.of("growing").len(), 241);
         assert!(history.of("unknown").is_empty());
         for miss in 0..=MISSES_MAX + 1 {
-            assert!(history.has("steady"), "after {miss} misses");
+            assert!(history.0.contains_key("steady"), "after {miss} misses");
             history.record(WallMillis::from_millis(15_000_000), std::iter::empty());
         }
-        assert!(!history.has("steady"));
+        assert!(!history.0.contains_key("steady"));
     }
 
     #[test]

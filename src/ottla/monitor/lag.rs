@@ -70,7 +70,6 @@ struct Measurement<'a> {
 pub(super) async fn of_groups(
     broker: &Arc<Broker>,
     carriers: &Carriers,
-    is_wanted: impl Fn(&Candidate) -> bool,
 ) -> (Vec<GroupLag>, Coverage) {
     let mut measurement = Measurement {
         broker,
@@ -82,8 +81,7 @@ pub(super) async fn of_groups(
         calls: JoinSet::new(),
         unanswered: BTreeMap::new(),
     };
-    let mut selected = measurement.select().await;
-    selected.retain(is_wanted);
+    let selected = measurement.select().await;
     let mut counting = Counting::default();
     for round in rounds(&selected) {
         let first = measurement.groups.len();

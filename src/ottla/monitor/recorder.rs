@@ -1,11 +1,10 @@
 //! Samples a broker every 15 seconds, and stores its chronicle every five minutes and at a shutdown (decision 0056).
 //!
-//! Between two saves, an idle broker visits no replica and uses no other thread for this.
+//! Between two saves, an idle broker visits only the replicas that groups have offsets in.
 
 mod file;
 mod meter;
 
-use std::collections::{HashSet, VecDeque};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -18,14 +17,18 @@ use super::chronicle::{Chronicle, Reader};
 use super::{Monitor, lag};
 use crate::broker::Broker;
 use crate::clock;
-use crate::coordinator::group::census::Candidate;
-use crate::telemetry::history::{Entry, Query, STEP_MS, Scope, Span};
+use crate::metadata::GROUP_TOPIC;
+use crate::telemetry::history::{Entry, Figure, Query, STEP_MS, Span};
 
 /// A disk that hangs delays a shutdown by no more than this.
 const LAST_SAVE_WITHIN: Duration = Duration::from_secs(5);
-const REQUESTED_GROUPS_MAX: usize = 16;
-/// A group without members is sampled if it was active this recently, because its members may come and go between two samples.
-const RECENTLY: Duration = Duration::from_mins(1);
+
+/// The lag of the groups that this broker coordinates.
+struct GroupSample {
+    readers: Vec<Reader>,
+    /// Whether some groups of the cluster could not even be listed.
+    lacks_groups: bool,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Recorder {
@@ -34,19 +37,12 @@ pub(super) struct Recorder {
     /// `None` until the stored history is loaded, and again after a shutdown. Queries and saves use it outside the lock.
     chronicle: Mutex<Option<Arc<Chronicle>>>,
     meter: Mutex<Option<Meter>>,
-    /// The groups whose history was requested since the last sample.
-    requested_groups: Mutex<VecDeque<String>>,
     /// Held during a save, so that none overlaps or follows the last one.
     saving: Mutex<()>,
 }
 
 impl Recorder {
     pub(super) fn read(&self, query: &Query, sees_lag: &dyn Fn(&str, &str) -> bool) -> Vec<Entry> {
-        if let Scope::Group(group) = &query.scope {
-            let mut requested = self.requested_groups.lock();
-            requested.push_front(group.clone());
-            requested.truncate(REQUESTED_GROUPS_MAX);
-        }
         self.snapshot()
             .map_or_else(Vec::new, |it| it.read(query, sees_lag))
     }
@@ -62,20 +58,14 @@ impl Recorder {
         *self.chronicle.lock() = Some(Arc::new(chronicle));
     }
 
-    /// The groups that are measured even if they have no members.
-    fn followed_groups(&self) -> HashSet<String> {
-        let mut groups: HashSet<String> = self.requested_groups.lock().drain(..).collect();
-        if let Some(chronicle) = self.snapshot() {
-            groups.extend(chronicle.groups().map(str::to_owned));
-        }
-        groups
-    }
-
-    fn record(&self, broker: &Broker, number: u32, sizes: &Sizes, readers: Vec<Reader>) {
+    fn record(&self, broker: &Broker, number: u32, sizes: &Sizes, groups: GroupSample) {
         let mut meter = self.meter.lock();
         let Some(meter) = meter.as_mut() else { return };
         let mut sample = meter.sample(broker);
-        sample.readers = readers;
+        sample.readers = groups.readers;
+        if groups.lacks_groups {
+            sample.broker.push((Figure::UnknownLag, 1.0));
+        }
         sizes.add_to(&mut sample);
         let id = broker.id.get();
         let now_ms = Span::Hour.end_ms(number);
@@ -146,8 +136,8 @@ impl Monitor {
                 sizes = measured;
                 measured_at = state;
             }
-            let readers = self.sample_groups(broker).await;
-            self.recorder.record(broker, number, &sizes, readers);
+            let groups = self.sample_groups(broker).await;
+            self.recorder.record(broker, number, &sizes, groups);
             if is_save_due && save.as_ref().is_none_or(JoinHandle::is_finished) {
                 save = Some(self.on_disk_thread(broker, |it, broker| it.recorder.save(broker)));
             }
@@ -173,21 +163,13 @@ impl Monitor {
         }
     }
 
-    /// Measures the groups that have members or settings, were active recently, are recorded already, or were requested.
-    /// The logs that only other groups read stay closed.
-    async fn sample_groups(&self, broker: &Arc<Broker>) -> Vec<Reader> {
-        let followed = self.recorder.followed_groups();
+    /// Measures the same groups as the metrics.
+    async fn sample_groups(&self, broker: &Arc<Broker>) -> GroupSample {
         let image = broker.metadata.image();
-        let recently = clock::wall().saturating_sub(RECENTLY);
-        let is_wanted = |candidate: &Candidate| {
-            let group = candidate.group.as_str();
-            candidate.has_members()
-                || candidate.was_active_since(recently)
-                || image.group_overrides(group).is_some()
-                || followed.contains(group)
-                || self.samples.history().has(group)
-        };
-        let (groups, _) = lag::of_groups(broker, &self.carriers, is_wanted).await;
+        let (groups, coverage) = lag::of_groups(broker, &self.carriers).await;
+        let offsets_topic = image.topics().by_name(GROUP_TOPIC);
+        let lacks_coordinator = offsets_topic
+            .is_some_and(|topic| topic.partitions().any(|(_, it)| it.leader.is_none()));
         let mut history = self.samples.history();
         let readers = groups
             .iter()
@@ -199,7 +181,11 @@ impl Monitor {
             (one.group.listed.group.to_string(), lag, one.group.offsets)
         });
         history.record(clock::wall(), lags);
-        readers
+        GroupSample {
+            readers,
+            lacks_groups: lacks_coordinator
+                || coverage.silent_coordinators + coverage.unsurveyed_groups > 0,
+        }
     }
 
     fn on_disk_thread<T: Send + 'static>(

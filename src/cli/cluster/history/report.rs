@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_telemetry::history::{Entry, Event, Figure, Query, Scope, Series};
+use ottla_telemetry::history::{Entry, Event, EventKind, Figure, Query, Scope, Series};
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
@@ -77,12 +77,31 @@ impl History {
                 listed(crowded)
             ));
         }
+        if matches!(query.scope, Scope::Cluster | Scope::Topic(_)) {
+            history.mark_partial_lag();
+        }
         // The newest point would be too low while some brokers are still measuring it.
         history.times_ms.pop_if(|time| *time > sampled_ms);
         history.keep_after(query.until_ms - length_ms);
         history.convert_to_rates();
         history.events.sort_by_key(|it| it.since_ms);
         history
+    }
+
+    /// The largest lag may have been that of a group in a missing part, or on a broker whose history began later, as after a new disk.
+    fn mark_partial_lag(&mut self) {
+        let starts = self.events.iter().filter(|it| it.kind == EventKind::Start);
+        let whole_since_ms = starts.map(|it| it.since_ms).max();
+        let lags = self.series.get(&Figure::Lag).into_iter().flatten();
+        let marks = lags.zip(&self.times_ms).map(|(lag, time)| {
+            let is_partial = !self.warnings.is_empty() || Some(*time) < whole_since_ms;
+            (lag.is_some() && is_partial).then_some(1.0)
+        });
+        let marks: Series = marks.collect();
+        let figure = Figure::UnknownLag;
+        figure
+            .kind()
+            .merge(self.series.entry(figure).or_default(), &marks);
     }
 
     fn keep_after(&mut self, start_ms: i64) {
@@ -139,7 +158,30 @@ mod tests {
         assert_eq!(history.times_ms, [15_000, 30_000]);
         assert_eq!(history.series[&Figure::BytesIn], [None, Some(3.0)]);
         assert_eq!(history.series[&Figure::Lag], [None, Some(30.0)]);
+        assert_eq!(history.series[&Figure::UnknownLag], [None, Some(1.0)]);
         assert!(history.warnings[0].contains("broker 3: it is too old"));
         assert!(history.warnings[1].contains("broker 4 until"));
+    }
+
+    #[test]
+    fn the_lag_from_before_a_broker_got_a_new_disk_is_marked() {
+        let query = Query {
+            scope: Scope::Cluster,
+            span: Span::Hour,
+            until_ms: 31_000,
+        };
+        let start = Event {
+            broker: 2,
+            kind: EventKind::Start,
+            since_ms: 20_000,
+            until_ms: Some(20_000),
+            problem: None,
+        };
+        let parts = BTreeMap::from([
+            (1, Ok(vec![Entry::Series(Figure::Lag, vec![Some(0.0); 3])])),
+            (2, Ok(vec![Entry::Event(Box::new(start))])),
+        ]);
+        let history = History::join(&query, 30_000, parts);
+        assert_eq!(history.series[&Figure::UnknownLag], [Some(1.0), None]);
     }
 }

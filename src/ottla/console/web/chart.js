@@ -65,19 +65,22 @@ export function chart(title, names, unit, selected) {
   let times = [];
   /** @type {Series[]} */
   let lines = [];
+  /** @type {boolean[]} */
+  let partial = [];
   let top = 1;
   let index = -1;
   const from = () => times[0] ?? 0;
   const to = () => times.at(-1) ?? 1;
   const x = (/** @type {number} */ at) => Math.max(0, Math.min(100, (100 * (at - from())) / (to() - from())));
   const y = (/** @type {number} */ value) => 100 - (100 * value) / top;
+  const figure = (/** @type {number} */ value, isPartial = false) => `${isPartial ? "\u2265 " : ""}${unit.format(value)}`;
 
   /** @param {number} [at] Without it, the legend shows the newest values. */
   function select(at = NaN) {
     index = times.indexOf(at);
     const values = lines.map((line) => line.at(index) ?? null);
     const entry = (/** @type {number | null} */ value, /** @type {number} */ line) =>
-      h("span", { class: `key line-${line}` }, `${names[line]} `, h("strong", {}, value === null ? "\u2013" : unit.format(value)));
+      h("span", { class: `key line-${line}` }, `${names[line]} `, h("strong", {}, value === null ? "\u2013" : figure(value, partial.at(index))));
     fill(legend, values.map(entry), index >= 0 && h("span", {}, `at ${time(at).slice(11)}`));
     if (index < 0) return marker.replaceChildren();
     const left = `${x(at)}%`;
@@ -112,15 +115,24 @@ export function chart(title, names, unit, selected) {
   /**
    * A gap interrupts the line, and a point between two gaps becomes a dot.
    * @param {Series} series
-   * @param {number} line
+   * @param {string} kind
    */
-  function path(series, line) {
+  function path(series, kind) {
     const steps = series.map((value, at) => {
       if (value === null) return "";
       const place = `${x(times[at] ?? 0)},${y(value)}`;
       return typeof series[at - 1] === "number" ? `L${place}` : `M${place}h0`;
     });
-    return svg("path", { class: `line-${line}`, d: steps.join("") });
+    return svg("path", { class: kind, d: steps.join("") });
+  }
+
+  /**
+   * @param {Series} series
+   * @param {number} line
+   */
+  function paths(series, line) {
+    const certain = path(series.map((value, at) => (partial[at] ? null : value)), `line-${line}`);
+    return partial.includes(true) ? [certain, path(series, `line-${line} partial`)] : [certain];
   }
 
   /** @param {Mark} mark */
@@ -135,11 +147,13 @@ export function chart(title, names, unit, selected) {
    * @param {number[]} newTimes Evenly spaced, oldest first.
    * @param {Series[]} newLines
    * @param {Mark[]} marks
+   * @param {boolean[]} newPartial Whether the true value at each time may be higher.
    */
-  function set(newTimes, newLines, marks) {
+  function set(newTimes, newLines, marks, newPartial) {
     const chosen = times[index];
     times = newTimes;
     lines = newLines;
+    partial = newPartial;
     const known = lines.flat().filter((value) => value !== null);
     const peak = Math.max(0, ...known);
     const scale = levels(peak, unit);
@@ -150,9 +164,9 @@ export function chart(title, names, unit, selected) {
       ...ticks(from(), to()).map((at) => svg("text", { class: "tick", x: `${x(at)}%`, y: "100%", dy: 18 }, time(at).slice(11, 16))),
       // Errors are drawn last, so that they cover warnings.
       ...marks.toSorted((a, b) => Number(a.kind === "error") - Number(b.kind === "error")).flatMap(marked),
-      svg("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none" }, ...lines.map(path).reverse()),
+      svg("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none" }, ...lines.flatMap(paths).reverse()),
     );
-    fill(note, known.length > 0 ? `Peak: ${unit.format(peak)}` : "Nothing recorded");
+    fill(note, known.length > 0 ? `Peak: ${figure(peak, partial.includes(true))}` : "Nothing recorded");
     select(chosen);
   }
   return { node: h("figure", { class: "chart" }, h("figcaption", {}, h("strong", {}, title), note), legend, plot), set, select };

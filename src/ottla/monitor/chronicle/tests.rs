@@ -3,7 +3,6 @@
 use super::events::EVENTS_MAX;
 use super::shelf::SUBJECTS_MAX;
 use super::*;
-use crate::telemetry::history::Span;
 use crate::telemetry::problems::Code;
 
 const NOW: u32 = 100_000;
@@ -112,7 +111,11 @@ fn a_stalled_group_displaces_an_abandoned_one() {
     sample.readers.push(behind("stalled", true));
     let mut chronicle = Chronicle::default();
     chronicle.record(0, NOW, &sample);
-    assert!(chronicle.groups().any(|it| it == "stalled"));
+    assert!(
+        chronicle
+            .all_readers()
+            .any(|(group, ..)| group == "stalled")
+    );
 }
 
 #[test]
@@ -142,4 +145,28 @@ fn a_lasting_problem_is_one_event_and_a_flood_of_problems_hides_no_start() {
         chronicle.note_problems(1, now_ms, (0..1000).map(problem).collect());
     }
     assert_eq!(chronicle.events.iter().count(), 3 + EVENTS_MAX);
+}
+
+#[test]
+fn the_largest_lag_is_unknown_where_a_crash_has_lost_the_samples() {
+    for (samples_ago, is_clean, expected) in [
+        (0, false, None),
+        (3, false, Some(1.0)),
+        (3, true, None),
+        (40, false, None),
+    ] {
+        let mut chronicle = Chronicle::default();
+        let stored = NOW - samples_ago;
+        chronicle.record(Span::Hour.end_ms(stored), stored, &Sample::default());
+        if is_clean {
+            chronicle.stop();
+        }
+        chronicle.start(1, Span::Hour.end_ms(NOW) + 1);
+        let entries = chronicle.read(&query(Scope::Cluster), &|_, _| true);
+        assert_eq!(
+            latest(&entries, Figure::UnknownLag),
+            expected,
+            "{samples_ago} {is_clean}"
+        );
+    }
 }

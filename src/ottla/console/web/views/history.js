@@ -48,11 +48,9 @@ const PLANS = {
   group: [{ ...LAG, title: "Lag" }, BEHIND, { ...MESSAGES, lines: { records_out: "Committed" } }],
 };
 
-const OF_GROUPS = "Lag covers the groups that have had members or whose page was opened.";
-const NOTES = new Map([
-  ["cluster", `Internal topics are left out. Produce latency is that of the slowest broker. ${OF_GROUPS}`],
-  ["topic", OF_GROUPS],
-]);
+const OF_CLUSTER = "Internal topics are left out. Produce latency is that of the slowest broker.";
+/** These figures may be too low where a group or a partition could not be measured. */
+const OF_LAG = new Set(["lag", "behind_ms"]);
 
 /**
  * @param {Happening} event
@@ -72,7 +70,7 @@ function told({ broker, kind, since_ms: since, until_ms: end, problem }) {
 function eventsOf({ events, series, times_ms: times, step_ms: step }) {
   /** @type {Told[]} */
   const all = [];
-  const text = "The lag of some partitions could not be measured, so the chart leaves out their topics";
+  const text = "The lag of some groups or partitions is not known, so the dotted lines may be too low";
   /** @type {Told[]} */
   const unknown = times.filter((_, at) => series.unknown_lag?.[at]).map((until) => ({ kind: "warning", since: until - step, until, text, brokers: [] }));
   for (const event of [...events.map(told), ...unknown]) {
@@ -115,7 +113,7 @@ export function historyPanel(place, scope, name) {
   // Leader changes are recorded for topics and brokers.
   const kinds = Object.entries(MARK_NAMES).filter(([kind]) => kind !== "leader" || scope !== "group");
   const keys = h("div", { class: "legend" }, kinds.map(([kind, text]) => h("span", { class: `key ${kind}` }, text)));
-  const drawn = stack(h("div", { class: `charts of-${scope}` }, charts.map(({ node }) => node)), keys, NOTES.has(scope) && h("p", { class: "legend" }, NOTES.get(scope)));
+  const drawn = stack(h("div", { class: `charts of-${scope}` }, charts.map(({ node }) => node)), keys, scope === "cluster" && h("p", { class: "legend" }, OF_CLUSTER));
   drawn.hidden = true;
   const command = h("code", { class: "command" });
 
@@ -131,7 +129,10 @@ export function historyPanel(place, scope, name) {
     const report = await run("cluster history", [], flags);
     if (flags.last !== range.value) return look();
     const marks = eventsOf(report);
-    for (const one of charts) one.set(report.times_ms, one.figures.map((figure) => report.series[figure] ?? []), marks);
+    const partial = (report.series.unknown_lag ?? []).map(Boolean);
+    for (const { figures, set } of charts) {
+      set(report.times_ms, figures.map((figure) => report.series[figure] ?? []), marks, figures.some((figure) => OF_LAG.has(figure)) ? partial : []);
+    }
     events.set(marks);
     fill(gaps, sentence(report.warnings.map((warning) => `${capitalized(warning)}.`).join(" ")));
     drawn.hidden = false;
