@@ -5,7 +5,7 @@
 
 pub(super) mod added;
 mod config;
-mod delete;
+pub(super) mod delete;
 mod delete_offsets;
 mod describe;
 mod export;

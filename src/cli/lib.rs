@@ -141,7 +141,7 @@ enum Command {
     /// Manage consumer groups and share groups (queues), with their offsets and settings
     #[command(subcommand)]
     Group(group::Command),
-    /// Create, list and describe work queues, and send their dead letters back
+    /// Create, list, describe and delete work queues, and send their dead letters back
     #[command(subcommand)]
     Queue(queue::Command),
     /// List, describe and abort transactions

@@ -3,6 +3,7 @@
 //! The cluster stores nothing else about a queue, so every share group is one, however it was created.
 
 mod create;
+mod delete;
 mod describe;
 mod list;
 mod summary;
@@ -25,18 +26,23 @@ pub(crate) const RETRY_DELAY: &str = "share.retry.delay.ms";
 pub(crate) const NEEDED_BY_QUEUES: &str = "is a dead-letter topic; without it, the rejected jobs of its \
     queues pile up until deliveries stop";
 pub(crate) const COPIES_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
+const COUNTS: &str = "WAITING jobs have yet to be delivered, and workers hold the LENT ones. DEAD is the total of all jobs that have \
+    failed for good, so a redrive does not lower it. \"New dead letters\" in `ottla queue describe` counts those that are not sent back yet.";
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
     /// Create a queue with its topic and a dead-letter topic, or change the settings of a queue
     Create(create::Options),
     /// List the queues with their workers and jobs
-    #[command(visible_alias = "ls")]
+    #[command(visible_alias = "ls", after_help = COUNTS)]
     List(list::Options),
     /// Show the jobs, dead letters and settings of a queue
+    #[command(after_help = COUNTS)]
     Describe(describe::Options),
     /// Send the dead letters of a queue back, so that their jobs are delivered again
     Redrive(redrive::Options),
+    /// Delete a queue with its progress and its settings, and with --with-topics also its jobs and dead letters
+    Delete(delete::Options),
 }
 
 pub(super) async fn run(command: Command) -> Result<()> {
@@ -44,6 +50,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::Create(options) => create::run(options).await,
         Command::List(options) => list::run(options).await,
         Command::Describe(options) => describe::run(options).await,
+        Command::Delete(options) => delete::run(options).await,
         Command::Redrive(options) => redrive::run(options, "Leave out --dry-run").await,
     }
 }

@@ -131,6 +131,17 @@ async fn delete(client: &mut Client, group: &str) -> Result<Outcome> {
     Ok(outcome_of(group, code, message, "deleted"))
 }
 
+/// Succeeds if the group is gone afterwards.
+pub(crate) async fn delete_if_present(client: &mut Client, group: &str) -> Result<()> {
+    let outcome = delete(client, group).await?;
+    match outcome.error.zip(outcome.message) {
+        Some((error, message)) if error != ErrorCode::GroupIdNotFound.name() => {
+            bail!("cannot delete {group}: {error}: {message}")
+        }
+        _ => Ok(()),
+    }
+}
+
 fn outcome_of(
     group: &str,
     code: ErrorCode,

@@ -9,6 +9,7 @@ use ottla_metadata::GROUP_TOPIC;
 use ottla_wire::messages::list_groups::ListGroupsRequest;
 use serde::Serialize;
 
+use super::inspect::inspect;
 use super::{lag, share};
 use crate::coordinators::Listing;
 use crate::output::{Report, Table, optional, print};
@@ -155,7 +156,7 @@ pub(crate) async fn queues(client: &mut Client) -> Result<Listing<String>> {
     })
 }
 
-/// The groups and queues that have a position in each topic. Fails if a coordinator does not answer.
+/// The groups and queues that have a position in each topic, or a member that reads it. Fails if a coordinator does not answer.
 pub(crate) async fn readers_by_topic(
     client: &mut Client,
 ) -> Result<BTreeMap<String, BTreeSet<String>>> {
@@ -165,9 +166,20 @@ pub(crate) async fn readers_by_topic(
         listing.unavailable.is_empty(),
         "a coordinator does not answer"
     );
+    let mut readers = BTreeMap::<_, BTreeSet<_>>::new();
     let mut offsets = BTreeMap::new();
     let mut by_coordinator = BTreeMap::<_, Vec<_>>::new();
     for one in listing.entries.into_iter().filter(|it| !it.is_bookmark()) {
+        if one.state != "Empty"
+            && let Some(group) = inspect(client, &one.group).await?
+        {
+            for member in group.members {
+                let assigned = member.assignment.into_iter().flatten().map(|it| it.topic);
+                for topic in assigned.chain(member.subscribed_topics) {
+                    readers.entry(topic).or_default().insert(one.group.clone());
+                }
+            }
+        }
         if one.group_type == share::TYPE {
             let partitions = share::partitions(client, &one.group).await?;
             offsets.insert(one.group, share::start_offsets(&partitions));
@@ -181,7 +193,6 @@ pub(crate) async fn readers_by_topic(
     for (broker, groups) in by_coordinator {
         offsets.extend(client.broker(broker)?.committed(&groups).await?);
     }
-    let mut readers = BTreeMap::<_, BTreeSet<_>>::new();
     for (group, partitions) in offsets {
         for (topic, _) in partitions.into_keys() {
             readers.entry(topic).or_default().insert(group.clone());

@@ -24,6 +24,7 @@ use crate::output::{Report, Table, print, printable};
 use crate::{Reporting, say, topic, value};
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
+const RETRY_DELAY_MAX: &str = "share.retry.delay.max.ms";
 const PREFIX_SETTING: &str = "errors.deadletterqueue.topic.name.prefix";
 const DEFAULT_PREFIX: &str = "dlq.";
 pub(crate) const SIZE_SETTING: &str = "max.message.bytes";
@@ -62,6 +63,9 @@ pub(crate) struct Options {
     /// How long a job waits after its first failure; each further failure doubles the wait [default: 0]
     #[arg(long, value_name = "TIME", value_parser = value::duration)]
     retry_delay: Option<Duration>,
+    /// The longest wait of a job after a failure [default: 1h, or --retry-delay if that is longer]
+    #[arg(long, value_name = "TIME", value_parser = value::duration)]
+    max_retry_delay: Option<Duration>,
     /// The topic for dead letters; it is created if it is missing [default: dlq.QUEUE]
     #[arg(long, value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
@@ -138,6 +142,9 @@ impl Plan {
             (None, _) => vec![name.clone()],
         };
         let mut current = configs::entries(client, Kind::Group, name).await?;
+        let retry_delay_max = value_of(&current, RETRY_DELAY_MAX)
+            .and_then(|it| it.parse().ok())
+            .map(Duration::from_millis);
         current.retain(|it| it.source == configs::OF_GROUP);
         let dead_letter_topic = plan_dead_letters(client, options, &current).await?;
         if topic_names.contains(&dead_letter_topic.name) {
@@ -160,7 +167,8 @@ impl Plan {
                 how_to_remove(name, topic)
             ));
         }
-        let mut settings = changed_settings(options, &dead_letter_topic.name, &current);
+        let mut settings =
+            changed_settings(options, &dead_letter_topic.name, &current, retry_delay_max);
         // Somebody has chosen these on purpose, and no flag asks to change them.
         for chosen in current.iter().filter(|_| existing.is_some()) {
             if [OFFSET_RESET, COPIES_RECORD].contains(&chosen.key.as_str())
@@ -278,7 +286,7 @@ impl Plan {
     }
 }
 
-fn value_of<'a>(settings: &'a [Entry], key: &str) -> Option<&'a str> {
+pub(super) fn value_of<'a>(settings: &'a [Entry], key: &str) -> Option<&'a str> {
     let entry = settings.iter().find(|it| it.key == key)?;
     entry.value.as_deref().filter(|value| !value.is_empty())
 }
@@ -288,7 +296,11 @@ fn changed_settings(
     options: &Options,
     dead_letter_topic: &str,
     current: &[Entry],
+    retry_delay_max: Option<Duration>,
 ) -> BTreeMap<&'static str, String> {
+    let needed_max = options
+        .retry_delay
+        .filter(|delay| retry_delay_max.is_some_and(|max| *delay > max));
     let millis = |time: Duration| time.as_millis().to_string();
     let wanted = [
         (OFFSET_RESET, Some("earliest".to_owned())),
@@ -300,6 +312,10 @@ fn changed_settings(
             options.max_deliveries.map(|it| it.to_string()),
         ),
         (RETRY_DELAY, options.retry_delay.map(millis)),
+        (
+            RETRY_DELAY_MAX,
+            options.max_retry_delay.or(needed_max).map(millis),
+        ),
     ];
     let given = wanted
         .into_iter()

@@ -188,3 +188,38 @@ fn a_group_that_has_skipped_jobs_is_told_how_to_get_them() {
     lab.run(cure, "");
     assert_eq!(lab.run("consume jobs --queue q -n 1", ""), "0\n");
 }
+
+#[test]
+fn a_deleted_queue_leaves_nothing_but_the_topics_that_others_use() {
+    let lab = lab_with_jobs(2);
+    lab.run("queue create q --topic jobs --retry-delay 2h", "");
+    lab.run(
+        "queue create other --topic jobs --dead-letter-topic dlq.q",
+        "",
+    );
+    lab.try_run("queue delete q", "").assert_failed(&["--yes"]);
+    lab.try_run("queue delete q --with-topics --yes", "")
+        .assert_failed(&["also used by other"]);
+    lab.run("queue delete other --yes", "");
+    lab.run("queue delete q --with-topics --dry-run", "");
+    assert_eq!(counts(&lab), json!([2, 0, 0]));
+
+    lab.run("queue delete q --with-topics --yes", "");
+    assert_eq!(lab.json("topic list")["topics"], json!([]));
+    lab.try_run("queue delete q --yes", "")
+        .assert_failed(&["does not exist"]);
+    lab.run("queue create q", "");
+    assert_eq!(lab.json("queue describe q")["retry_delay_ms"], 0);
+}
+
+#[test]
+fn a_consumer_that_has_committed_nothing_keeps_the_topic_of_a_queue() {
+    let lab = lab_with_jobs(0);
+    lab.run("queue create jobs", "");
+    let _reader = Consumer::of(lab.background("consume jobs --group audit --from-beginning"));
+    let plan = || {
+        lab.try_run("queue delete jobs --with-topics --dry-run", "")
+            .stderr()
+    };
+    until_answer(plan, |said| said.contains("also used by audit"));
+}
