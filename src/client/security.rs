@@ -158,10 +158,12 @@ pub fn tls_way_out(reason: &str) -> &'static str {
         "leave out --tls and --tls-ca, or name another port"
     } else if reason.contains("ssl.allow.legacy.certificates") {
         "for this command, put the setting into the file of --command-config, or set OTTLA_SSL_ALLOW_LEGACY_CERTIFICATES=true"
-    } else if reason.contains("alert") {
+    } else if reason.contains("fatal alert") {
         "if the listener asks for a certificate, give one that it trusts with --tls-cert and --tls-key"
     } else if reason.contains("not valid for name") {
         "connect with a host name that the certificate lists"
+    } else if reason.contains("certificate expired") {
+        "renew the node's certificate, or correct this machine's clock"
     } else {
         "give --tls-ca the node's certificate, or the one that has signed it"
     }

@@ -392,15 +392,10 @@ pub fn explain(error: &std::io::Error) -> String {
 }
 
 pub(super) fn hinted(text: String) -> String {
+    const UNTRUSTED: &str = "the certificate is not trusted, because it is not signed by an authority in the trust store";
     const HINTS: [(&str, &str); 11] = [
-        (
-            "UnknownIssuer",
-            "the certificate is not signed by an authority in the trust store",
-        ),
-        (
-            "BadSignature",
-            "the certificate is not signed by an authority in the trust store",
-        ),
+        ("UnknownIssuer", UNTRUSTED),
+        ("BadSignature", UNTRUSTED),
         (
             "UnsupportedCertVersion",
             "the certificate is of X.509 version 1; issue it with an extension such as \

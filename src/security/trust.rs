@@ -22,11 +22,15 @@ use rustls::{
     SignatureScheme,
 };
 use x509_parser::certificate::X509Certificate;
+use x509_parser::error::X509Error;
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Version;
 
 use super::tls::refused;
 use legacy::Role;
+
+/// Limits the signatures that are checked only to choose the error for a refused certificate.
+const EXPLAINED_CHAIN_MAX: usize = 4;
 
 /// The cryptography of TLS.
 pub fn provider() -> CryptoProvider {
@@ -60,6 +64,29 @@ impl ServerTrust {
             allows_legacy,
             ..self
         }
+    }
+
+    fn check_chain(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        if self.allows_legacy && is_legacy(own) {
+            return verify_legacy(&self.listed, own, chain, Role::Server, now);
+        }
+        refuse_foreign_legacy(&self.listed, own, chain)?;
+        let parsed = ParsedCertificate::try_from(own)?;
+        if is_listed(&self.listed, own, now) {
+            return Ok(());
+        }
+        verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            &self.roots,
+            chain,
+            now,
+            self.algorithms.all,
+        )
     }
 
     fn check_host(
@@ -136,6 +163,7 @@ impl ClientTrust {
         if self.allows_legacy && is_legacy(own) {
             return verify_legacy(&self.listed, own, chain, Role::Client, now);
         }
+        refuse_foreign_legacy(&self.listed, own, chain)?;
         // This refuses version 1, even if the certificate is listed.
         ParsedCertificate::try_from(own)?;
         if is_listed(&self.listed, own, now) {
@@ -149,12 +177,12 @@ impl ClientTrust {
     }
 }
 
-fn parsed<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
+pub(super) fn parsed<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
     Some(x509_parser::parse_x509_certificate(certificate).ok()?.1)
 }
 
 /// As Java decides it. Version 1 has no way to say so, and counts if it is self-signed.
-fn is_authority(certificate: &X509Certificate<'_>) -> bool {
+pub(super) fn is_authority(certificate: &X509Certificate<'_>) -> bool {
     if certificate.version() == X509Version::V1 {
         return certificate.subject() == certificate.issuer();
     }
@@ -178,6 +206,34 @@ fn roots(listed: &[CertificateDer<'static>]) -> RootCertStore {
 /// Whether rustls refuses this kind of certificate, whoever has signed it.
 fn is_legacy(own: &CertificateDer<'_>) -> bool {
     parsed(own).is_some_and(|own| own.version() == X509Version::V1 || own.is_ca())
+}
+
+/// rustls refuses a legacy certificate for its kind before it looks at the issuer. That error advises a setting, which cannot help if the
+/// certificate is not trusted either.
+fn refuse_foreign_legacy(
+    listed: &[CertificateDer<'static>],
+    own: &CertificateDer<'_>,
+    chain: &[CertificateDer<'_>],
+) -> Result<(), Error> {
+    if !is_legacy(own) || listed.iter().any(|one| one == own) {
+        return Ok(());
+    }
+    let shown: Vec<_> = std::iter::once(own)
+        .chain(chain)
+        .take(EXPLAINED_CHAIN_MAX)
+        .filter_map(parsed)
+        .collect();
+    let may_have_signed = |authority: X509Certificate<'_>| {
+        shown.iter().any(|it| {
+            it.issuer() == authority.subject()
+                && it.verify_signature(Some(authority.public_key()))
+                    != Err(X509Error::SignatureVerificationError)
+        })
+    };
+    if listed.iter().filter_map(parsed).any(may_have_signed) {
+        return Ok(());
+    }
+    Err(CertificateError::UnknownIssuer.into())
 }
 
 fn verify_legacy(
@@ -214,20 +270,8 @@ impl ServerCertVerifier for ServerTrust {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if self.allows_legacy && is_legacy(own) {
-            verify_legacy(&self.listed, own, chain, Role::Server, now)?;
-        } else {
-            let parsed = ParsedCertificate::try_from(own)?;
-            if !is_listed(&self.listed, own, now) {
-                verify_server_cert_signed_by_trust_anchor(
-                    &parsed,
-                    &self.roots,
-                    chain,
-                    now,
-                    self.algorithms.all,
-                )?;
-            }
-        }
+        self.check_chain(own, chain, now)
+            .inspect_err(|error| refused::note(own, error, &self.listed))?;
         if self.verifies_host {
             self.check_host(own, chain, name, now)?;
         }
@@ -273,7 +317,7 @@ impl ClientCertVerifier for ClientTrust {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         self.check(own, chain, now)
-            .inspect_err(|_| refused::note(own))?;
+            .inspect_err(|error| refused::note(own, error, &self.listed))?;
         Ok(ClientCertVerified::assertion())
     }
 

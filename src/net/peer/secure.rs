@@ -38,7 +38,7 @@ pub(super) async fn run_tls_handshake(
         ))
     })?;
     let connecting = TlsStream::establish(socket, || ClientConnection::new(tls.current(), name));
-    match timeout(within, connecting).await {
+    match timeout(within, tls::naming_refused_certificate(connecting)).await {
         Ok(Ok((stream, _))) => Ok(Stream::Tls(stream)),
         Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
             Err(PeerError::Tls(tls::explain(&error)))

@@ -65,7 +65,7 @@ fn a_clients_certificate_must_be_trusted_and_valid_and_names_its_user() {
             Some(&foreign),
             "not signed by an authority in the trust store",
         ),
-        (Some(&unlisted), "marked as an authority"),
+        (Some(&unlisted), "its issuer is \"CN=Listed\""),
         (
             Some(&unnamed),
             "no rule of ssl.principal.mapping.rules matches \"CN=no.rule\"",
