@@ -1,8 +1,9 @@
 //! `ottla doctor`: looks for mistakes in the setup of a cluster, and says how to correct each one.
 //!
 //! It begins with the list of problems, and adds the checks that need a client or a probe.
-//! This file and `visit` ask the brokers. `machine` and `replication` judge the answers, and `report` collects the verdicts.
+//! This file and `visit` ask the brokers. `machine`, `replication` and `advice` judge the answers, and `report` collects the verdicts.
 
+mod advice;
 mod machine;
 mod replication;
 mod report;
@@ -13,6 +14,7 @@ use ottla_client::{Client, Cluster, HostPort, Metadata, Topics, if_denied};
 use ottla_telemetry::listing::listed;
 use tokio::task::JoinSet;
 
+use self::advice::Setup;
 use self::report::{Check, Diagnosis, Notes};
 use self::visit::Visit;
 use crate::cluster::{self, Unhealthy};
@@ -126,9 +128,13 @@ async fn examine(client: &Client, entrance: Entrance, notes: &mut Notes) {
         own.skip(Check::OF_A_BROKER, "the broker is fenced");
         notes.append(own);
     }
-    for own in visits.join_all().await {
+    let mut setups = Vec::new();
+    for (own, setup) in visits.join_all().await {
         notes.append(own);
+        setups.push(setup);
     }
+    setups.resize(setups.len().max(cluster.brokers.len()), Setup::default());
+    notes.advice = advice::about(&setups);
 
     let mut outcomes = vec![
         (

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use ottla_client::{Client, ClientError, Link, Said};
-use ottla_telemetry::facts::FACTS_RESOURCE;
 use ottla_telemetry::problems::{Code, Listing, OF_CONTROLLERS, OF_NODE, Problem, Severity};
 use ottla_wire::error_code::ErrorCode;
-use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 
+use crate::facts;
 use crate::output::printable;
 use crate::value::rfc3339;
 
@@ -75,21 +74,9 @@ impl Reported {
     }
 }
 
-/// The request for one resource of a node's facts.
-pub(crate) fn facts_request(name: &str) -> DescribeConfigsRequest<'_> {
-    DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type: FACTS_RESOURCE,
-            resource_name: name.into(),
-            configuration_keys: None,
-        }],
-        ..DescribeConfigsRequest::default()
-    }
-}
-
 /// The inner error says why a broker that answers has sent no list.
 async fn ask(link: &Link, resource: &str) -> Result<Result<Listing, String>, ClientError> {
-    let answer = match link.call(&facts_request(resource)).await {
+    let answer = match link.call(&facts::request(resource)).await {
         Err(ClientError::NoCommonVersion { .. }) => return Ok(Err(TOO_OLD.to_owned())),
         answer => answer?,
     };

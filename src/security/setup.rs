@@ -7,6 +7,7 @@ use ottla_config::security::{HTTP_LISTENER, ListenerSecurity};
 use ottla_config::tls::{ClientAuth, QUORUM_CHOICES, Store, TlsConfig};
 use ottla_config::{NodeConfig, Overrides, SecurityConfig};
 use ottla_metadata::Publisher;
+use ottla_telemetry::facts::Certificate;
 use ottla_telemetry::problems::Problems;
 
 use super::access::Access;
@@ -152,7 +153,19 @@ impl Security {
     /// For each listener with TLS, the second since 1970 at which its certificate chain expires.
     pub fn certificate_expiries(&self) -> impl Iterator<Item = (&str, i64)> {
         let listeners = self.renewal.listeners.iter();
-        listeners.filter_map(|one| Some((one.listener.as_str(), one.server.expiry()?)))
+        listeners.filter_map(|one| Some((one.listener.as_str(), one.server.validity()?.end)))
+    }
+
+    /// The certificate of each listener with TLS.
+    pub fn certificates(&self) -> impl Iterator<Item = Certificate> {
+        self.renewal.listeners.iter().filter_map(|one| {
+            let validity = one.server.validity()?;
+            Some(Certificate {
+                listener: one.listener.clone(),
+                expires_ms: validity.end.saturating_mul(1000),
+                begins_ms: Some(validity.start.saturating_mul(1000)),
+            })
+        })
     }
 }
 

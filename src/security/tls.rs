@@ -9,6 +9,7 @@ mod inline;
 pub(crate) mod refused;
 pub(crate) mod replacement;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,20 +93,17 @@ impl<T> Loaded<T> {
         })
     }
 
-    /// When the first certificate of the chain to expire does so, in seconds since 1970.
-    fn expiry(&self) -> Option<i64> {
-        let parsed = self
-            .chain
-            .iter()
-            .filter_map(|der| x509_parser::parse_x509_certificate(der).ok());
-        parsed
-            .map(|(_, one)| one.validity().not_after.timestamp())
-            .min()
+    /// The validity of that certificate of the chain which expires first, in seconds since 1970.
+    fn validity(&self) -> Option<Range<i64>> {
+        let certificates = self.chain.iter().filter_map(trust::parsed);
+        certificates
+            .map(|it| it.validity().not_before.timestamp()..it.validity().not_after.timestamp())
+            .min_by_key(|it| it.end)
     }
 
     fn has_expired(&self) -> bool {
-        self.expiry()
-            .is_some_and(|end| end < now().as_secs().cast_signed())
+        self.validity()
+            .is_some_and(|it| it.end < now().as_secs().cast_signed())
     }
 }
 
@@ -186,9 +184,9 @@ impl<T> Tls<T> {
         self.loaded.load().rustls.clone()
     }
 
-    /// When the chain in use expires, in seconds since 1970.
-    pub(super) fn expiry(&self) -> Option<i64> {
-        self.loaded.load().expiry()
+    /// See [`Loaded::validity`].
+    pub(super) fn validity(&self) -> Option<Range<i64>> {
+        self.loaded.load().validity()
     }
 
     /// Why the stores that the last refresh found are not in use.
@@ -229,7 +227,7 @@ impl<T> Tls<T> {
     }
 }
 
-fn now() -> UnixTime {
+pub(super) fn now() -> UnixTime {
     let millis = clock::wall().as_millis().max(0).unsigned_abs();
     UnixTime::since_unix_epoch(Duration::from_millis(millis))
 }

@@ -9,17 +9,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Code, Problem};
 
-/// The resource type of `DescribeConfigs`. The resource's name is [`IDENTITY`] or [`MACHINE`], and its one entry is JSON.
+/// The resource type of `DescribeConfigs`. The resource's name is [`IDENTITY`], [`MACHINE`] or [`RELEASE`], and its one entry is JSON.
 pub const FACTS_RESOURCE: i8 = 115;
 /// Asks for the [`Identity`]. The node answers without waiting for anything, so that its clock can be compared.
 pub const IDENTITY: &str = "identity";
 /// Asks for the [`Machine`], which may take some seconds.
 pub const MACHINE: &str = "machine";
+/// Asks for the version of the node's program, as a string.
+pub const RELEASE: &str = "release";
 
 /// Each connection needs a descriptor, and segment files may take up to three quarters of them.
 const OPEN_FILES_MIN: u64 = 4096;
-/// As in the alert `OttlaCertificateExpiring`.
-const RENEW_WITHIN_MS: i64 = 14 * 86_400_000;
+/// A certificate is due in the last tenth of its life, within these limits. The lower one is that of the alert `OttlaCertificateExpiring`.
+const RENEW_WITHIN_MS_MIN: i64 = 14 * 86_400_000;
+const RENEW_WITHIN_MS_MAX: i64 = 60 * 86_400_000;
 /// A disk is short of space if it has less than this, and less than a tenth of its size.
 const FREE_BYTES_MIN: u64 = 1 << 30;
 
@@ -41,6 +44,21 @@ pub struct Machine {
     pub open_files_max: Option<u64>,
     pub certificates: Vec<Certificate>,
     pub idle_settings: Vec<IdleSetting>,
+    pub exposure: Option<Exposure>,
+    /// Whether the node's settings name no other node, so that it would create a cluster if it had no data.
+    pub is_standalone: Option<bool>,
+}
+
+/// Who can use a node's most open client listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Exposure {
+    /// Only the node's own machine.
+    Local,
+    /// Other machines, with a login or a certificate.
+    Authenticated,
+    /// Anybody who reaches it.
+    Open,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -63,13 +81,20 @@ pub struct Certificate {
     pub listener: String,
     /// When the first certificate of the chain expires, in milliseconds since 1970.
     pub expires_ms: i64,
+    /// When that certificate became valid.
+    pub begins_ms: Option<i64>,
 }
 
 impl Certificate {
     /// The problem, if the certificate has expired or is about to.
     pub fn problem(&self, now_ms: i64) -> Option<Problem> {
         let left_ms = self.expires_ms.saturating_sub(now_ms);
-        (left_ms < RENEW_WITHIN_MS).then(|| {
+        let notice_ms = match self.begins_ms {
+            Some(begins_ms) => (self.expires_ms.saturating_sub(begins_ms) / 10)
+                .clamp(RENEW_WITHIN_MS_MIN, RENEW_WITHIN_MS_MAX),
+            None => RENEW_WITHIN_MS_MIN,
+        };
+        (left_ms < notice_ms).then(|| {
             let verb = if left_ms < 0 { "expired" } else { "expires" };
             let time = jiff::Timestamp::from_millisecond(self.expires_ms).unwrap_or_default();
             let listener = &self.listener;

@@ -10,7 +10,8 @@ use std::time::Duration;
 use ottla_config::describe::ConfigEntry;
 use ottla_telemetry::clock;
 use ottla_telemetry::facts::{
-    Disk, IDENTITY, Identity, IdleSetting, MACHINE, Machine, Unresolved, open_descriptors,
+    Disk, Exposure, IDENTITY, Identity, IdleSetting, MACHINE, Machine, RELEASE, Unresolved,
+    open_descriptors,
 };
 use ottla_telemetry::history::RESOURCE_PREFIX;
 use ottla_telemetry::problems::{OF_CONTROLLERS, OF_NODE};
@@ -38,6 +39,12 @@ pub(super) async fn facts_as_config_entries(
     }
     if let Some(query) = name.strip_prefix(RESOURCE_PREFIX) {
         return history::history_as_config_entries(cx, query);
+    }
+    // Any user may list the brokers, so a denial is not worth a line in the log.
+    if name == RELEASE {
+        return permits(cx, Operation::Describe, Resource::Cluster)
+            .then(|| vec![json_config_entry(name, &env!("CARGO_PKG_VERSION"))])
+            .ok_or(ErrorCode::ClusterAuthorizationFailed);
     }
     if !authorize(cx, Operation::DescribeConfigs, Resource::Cluster) {
         return Err(ErrorCode::ClusterAuthorizationFailed);
@@ -73,9 +80,25 @@ async fn machine_facts(cx: &Context) -> Machine {
         disks,
         open_files: open_descriptors(),
         open_files_max: getrlimit(Limit::Nofile).current,
-        certificates: cx.broker.listener_certificates().collect(),
+        certificates: cx.broker.security.certificates().collect(),
         idle_settings: idle.collect(),
+        exposure: Some(exposure(&cx.broker)),
+        is_standalone: Some(
+            cx.broker.config.peers.len() <= 1 && cx.broker.config.membership.join.is_empty(),
+        ),
     }
+}
+
+fn exposure(broker: &Broker) -> Exposure {
+    let listeners = broker.config.reachable_listeners();
+    let exposures = listeners.map(|(_, it)| {
+        if it.authenticates() {
+            Exposure::Authenticated
+        } else {
+            Exposure::Open
+        }
+    });
+    exposures.max().unwrap_or(Exposure::Local)
 }
 
 /// Resolves the inter-broker host names of the other brokers, and returns the names that fail to resolve.
@@ -105,8 +128,9 @@ async fn probe_disks(broker: &Broker) -> Vec<Disk> {
         } else {
             Err("the directory has failed or does not respond".to_owned())
         };
+        let path = std::path::absolute(dir.path()).unwrap_or_else(|_| dir.path().to_owned());
         disks.push(Disk {
-            path: dir.path().display().to_string(),
+            path: path.display().to_string(),
             fsync_ms: timed.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
         });
     }

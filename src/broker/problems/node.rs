@@ -5,7 +5,7 @@ use std::time::Duration;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::ids::Location;
 use ottla_telemetry::clock;
-use ottla_telemetry::facts::{Certificate, descriptor_problem, open_descriptors, space_problem};
+use ottla_telemetry::facts::{descriptor_problem, open_descriptors, space_problem};
 use ottla_telemetry::listing::listed;
 use ottla_telemetry::problems::{Code, Problem};
 use rustix::process::{Resource, getrlimit};
@@ -175,17 +175,8 @@ pub(super) fn certificate_and_descriptor_problems(broker: &Broker) -> Vec<Proble
     );
     let descriptors = limit.and_then(|limit| descriptor_problem(open_descriptors(), limit));
     let expiring = broker
-        .listener_certificates()
+        .security
+        .certificates()
         .filter_map(|it| it.problem(now_ms));
     expiring.chain(descriptors).collect()
-}
-
-impl Broker {
-    pub(crate) fn listener_certificates(&self) -> impl Iterator<Item = Certificate> {
-        let expiries = self.security.certificate_expiries();
-        expiries.map(|(listener, seconds)| Certificate {
-            listener: listener.to_owned(),
-            expires_ms: seconds.saturating_mul(1000),
-        })
-    }
 }

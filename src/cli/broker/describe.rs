@@ -8,10 +8,9 @@ use ottla_client::{Client, Topics};
 use serde::Serialize;
 
 use super::assignments;
-use crate::Reporting;
-use crate::log_dirs;
-use crate::output::{Report, Table, optional, print};
+use crate::output::{Report, Table, optional, print, printable};
 use crate::value::cell_bytes;
+use crate::{Reporting, facts, log_dirs};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -34,6 +33,8 @@ struct Described {
     assignments: String,
     leaders: usize,
     replicas: usize,
+    /// Null if the broker does not tell it
+    release: Option<String>,
     /// Null if the broker does not answer
     directories: Option<Vec<Directory>>,
     /// By size, the largest first
@@ -86,6 +87,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             .partitions()
             .filter(|one| one.replicas.contains(&id))
             .count(),
+        release: facts::releases(&client, &[id]).await.remove(&id),
         directories,
         topics: topics.unwrap_or_default(),
     };
@@ -136,6 +138,11 @@ impl Report for Described {
         writeln!(out, "assignments  {}", self.assignments)?;
         writeln!(out, "leaders      {}", self.leaders)?;
         writeln!(out, "replicas     {}", self.replicas)?;
+        writeln!(
+            out,
+            "release      {}",
+            printable(&optional(self.release.as_ref()))
+        )?;
         let Some(directories) = &self.directories else {
             return writeln!(
                 out,

@@ -8,8 +8,8 @@ use ottla_client::{Cluster, Metadata, Partition, Topics};
 use serde::Serialize;
 
 use super::assignments;
-use crate::Reporting;
 use crate::output::{Report, Table, optional, print};
+use crate::{Reporting, facts};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -35,6 +35,8 @@ struct Listed {
     controller: bool,
     leaders: usize,
     replicas: usize,
+    /// Null if the broker does not tell it
+    release: Option<String>,
 }
 
 pub(super) async fn run(Options { reporting }: Options) -> Result<()> {
@@ -42,13 +44,20 @@ pub(super) async fn run(Options { reporting }: Options) -> Result<()> {
     let cluster = client.cluster().await?;
     let metadata = client.metadata(Topics::All).await?;
     let assignments = assignments::of_all(&mut client, &cluster).await?;
-    let list = List::of(&cluster, &metadata, &assignments);
+    let live: Vec<_> = metadata.brokers.keys().copied().collect();
+    let releases = facts::releases(&client, &live).await;
+    let list = List::of(&cluster, &metadata, &assignments, &releases);
     crate::access::note_hidden(&mut client, "topics").await;
     print(&list, reporting.format())
 }
 
 impl List {
-    fn of(cluster: &Cluster, metadata: &Metadata, assignments: &BTreeMap<i32, String>) -> Self {
+    fn of(
+        cluster: &Cluster,
+        metadata: &Metadata,
+        assignments: &BTreeMap<i32, String>,
+        releases: &BTreeMap<i32, String>,
+    ) -> Self {
         let count = |is_counted: &dyn Fn(&Partition) -> bool| {
             let partitions = metadata.partitions();
             partitions.filter(|one| is_counted(one)).count()
@@ -66,6 +75,7 @@ impl List {
             controller: cluster.controller == Some(broker.id),
             leaders: count(&|one| one.leader == Some(broker.id)),
             replicas: count(&|one| one.replicas.contains(&broker.id)),
+            release: releases.get(&broker.id).cloned(),
         });
         Self {
             brokers: brokers.collect(),
@@ -84,6 +94,7 @@ impl Report for List {
             "CONTROLLER",
             "LEADERS",
             "REPLICAS",
+            "RELEASE",
         ]);
         for broker in &self.brokers {
             table.row([
@@ -95,6 +106,7 @@ impl Report for List {
                 &if broker.controller { "yes" } else { "no" },
                 &broker.leaders,
                 &broker.replicas,
+                &optional(broker.release.as_ref()),
             ]);
         }
         table.write(out)

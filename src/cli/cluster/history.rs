@@ -13,8 +13,8 @@ use ottla_wire::error_code::ErrorCode;
 use tokio::task::JoinSet;
 
 use self::report::History;
+use crate::facts;
 use crate::output::print;
-use crate::problems::facts_request;
 use crate::{Reporting, group, message, value};
 
 #[derive(Debug, clap::Args)]
@@ -110,7 +110,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
 }
 
 async fn ask(link: &Link, resource: &str) -> Result<Vec<Entry>> {
-    let answer = link.call(&facts_request(resource)).await?;
+    let answer = link.call(&facts::request(resource)).await?;
     let result = answer
         .decode()?
         .results

@@ -20,8 +20,8 @@ use crate::leaderless::{self, Leaderless};
 use crate::output::{Report, Table, joined, optional, printable};
 use crate::problems::{self, Reported};
 use crate::quorum::{self, NoLeader, Quorum};
-use crate::reassign;
 use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
+use crate::{facts, reassign};
 
 #[derive(Debug, Serialize)]
 pub(super) struct View {
@@ -85,6 +85,8 @@ struct BrokerView {
     rack: Option<String>,
     fenced: bool,
     controller: bool,
+    /// Null if the broker does not tell it
+    release: Option<String>,
 }
 
 impl View {
@@ -151,6 +153,17 @@ impl View {
         })
     }
 
+    /// Like [`Self::ask`], and also asks the brokers that have answered for their releases.
+    pub(super) async fn ask_with_releases(client: &mut Client) -> Result<Self> {
+        let mut view = Self::ask(client).await?;
+        let answering = view.ids(|it| view.reported.brokers.contains(&it.id));
+        let mut releases = facts::releases(client, &answering).await;
+        for broker in &mut view.brokers {
+            broker.release = releases.remove(&broker.id);
+        }
+        Ok(view)
+    }
+
     fn of(cluster: Cluster, quorum: Option<Quorum>, counts: Counts) -> Self {
         let fenced_brokers = cluster.brokers.iter().filter(|one| one.is_fenced).count();
         let controller = cluster.controller;
@@ -161,6 +174,7 @@ impl View {
             rack: broker.rack,
             fenced: broker.is_fenced,
             controller: controller == Some(broker.id),
+            release: None,
         });
         let brokers: Vec<_> = brokers.collect();
         Self {
@@ -404,7 +418,15 @@ impl Report for View {
         ]);
         members.write(out)?;
         writeln!(out)?;
-        let mut brokers = Table::new(&["BROKER", "HOST", "PORT", "RACK", "STATE", "CONTROLLER"]);
+        let mut brokers = Table::new(&[
+            "BROKER",
+            "HOST",
+            "PORT",
+            "RACK",
+            "STATE",
+            "CONTROLLER",
+            "RELEASE",
+        ]);
         for broker in &self.brokers {
             brokers.row([
                 &broker.id,
@@ -413,6 +435,7 @@ impl Report for View {
                 &optional(broker.rack.as_ref()),
                 &if broker.fenced { "fenced" } else { "live" },
                 &if broker.controller { "yes" } else { "no" },
+                &optional(broker.release.as_ref()),
             ]);
         }
         brokers.write(out)?;

@@ -145,17 +145,21 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_named_two_weeks_before_it_expires() {
-        let of = |days: i64| {
+    fn a_certificate_is_named_in_the_last_tenth_of_its_life() {
+        const DAY_MS: i64 = 86_400_000;
+        let of = |days_left: i64, life: Option<i64>| {
             let one = Certificate {
                 listener: "SSL".to_owned(),
-                expires_ms: days * 86_400_000,
+                expires_ms: days_left * DAY_MS,
+                begins_ms: life.map(|days| (days_left - days) * DAY_MS),
             };
-            verdict(|notes| notes.derive(one.problem(86_400_000)))
+            verdict(|notes| notes.derive(one.problem(0)))
         };
-        assert_eq!(of(16), "");
-        assert!(of(14).contains("SSL expires at 1970-01-15"));
-        assert!(of(0).contains("SSL expired at"));
+        for (life, notice) in [(None, 14), (Some(90), 14), (Some(360), 36), (Some(824), 60)] {
+            assert_eq!(of(notice, life), "");
+            assert!(of(notice - 1, life).contains("SSL expires at 1970-"));
+        }
+        assert!(of(-1, None).contains("SSL expired at"));
     }
 
     #[test]

@@ -105,6 +105,7 @@ pub(super) struct Notes {
     skipped: BTreeMap<(String, Vec<Check>), BTreeSet<i32>>,
     /// The brokers concerned, by message.
     warnings: BTreeMap<String, BTreeSet<i32>>,
+    pub(super) advice: Vec<&'static str>,
 }
 
 impl Notes {
@@ -178,6 +179,7 @@ pub(super) struct Diagnosis {
     passed: Vec<Check>,
     problems: Vec<Problem>,
     warnings: Vec<Warning>,
+    advice: Vec<&'static str>,
 }
 
 #[derive(Debug, Serialize)]
@@ -227,6 +229,7 @@ impl Diagnosis {
             findings,
             not_checked,
             problems: notes.problems,
+            advice: notes.advice,
             warnings: notes
                 .warnings
                 .into_iter()
@@ -269,6 +272,9 @@ impl Report for Diagnosis {
         }
         for one in &self.warnings {
             writeln!(out, "warning{}: {}", on(&one.brokers), one.message)?;
+        }
+        for advice in &self.advice {
+            writeln!(out, "advice: {advice}")?;
         }
         for one in &self.not_checked {
             let (checks, place) = (listed(&one.checks), on(&one.brokers));

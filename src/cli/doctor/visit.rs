@@ -1,29 +1,32 @@
 //! Connects to one broker at the address that it advertises, as a client would, and asks it about itself.
 
+use std::str::FromStr;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
-use ottla_client::{Client, ClientError, HostPort, Topics, tls_way_out, told};
+use anyhow::{Context as _, Result};
+use ottla_client::{Client, ClientError, HostPort, Topics, tls_way_out};
 use ottla_telemetry::clock;
 use ottla_telemetry::facts::{IDENTITY, Identity, MACHINE, Machine};
 use ottla_telemetry::problems::Code;
-use ottla_wire::error_code::ErrorCode;
 use serde::de::DeserializeOwned;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
+use super::advice::Setup;
 use super::machine::{self, Reading};
 use super::report::{Check, Notes};
 use super::{reason, replication};
+use crate::cluster::upgrade;
 use crate::configs::{self, Kind};
-use crate::log_dirs;
-use crate::problems::facts_request;
+use crate::{facts, log_dirs};
 
 /// A name that takes longer to resolve counts as unknown.
 const RESOLVE_WITHIN: Duration = Duration::from_secs(5);
 /// The clock is read this often, and the reading with the shortest round trip counts.
 const READINGS: usize = 3;
 const ADVERTISE: &str = "set advertised.listeners of the broker to an address at which clients reach that very broker, and restart it";
+const STANDALONE: &str = "its settings name no other node, so with an empty disk it could create a second cluster: restart it with its \
+    new file from `ottla cluster init`, or with --join";
 
 /// The checks that need facts which only a node of ottla reports.
 const OF_THE_MACHINE: [Check; 5] = [
@@ -47,13 +50,14 @@ pub(super) struct Visit {
 
 impl Visit {
     /// `client` asks the advertised address only.
-    pub(super) async fn make(self, mut client: Client) -> Notes {
+    pub(super) async fn make(self, mut client: Client) -> (Notes, Setup) {
+        let mut setup = Setup::default();
         let mut notes = Notes::about(self.id);
         notes.has_listed = self.has_listed;
         if !self.arrives(&mut client, &mut notes).await {
             let reason = "the broker was not reached at its advertised address";
             notes.skip(Check::OF_A_BROKER, reason);
-            return notes;
+            return (notes, setup);
         }
         match read_clock(&mut client).await {
             Ok((node, _)) if node != self.id => {
@@ -63,23 +67,36 @@ impl Visit {
                 );
                 notes.find(Check::Addresses, problem, ADVERTISE);
                 notes.skip(Check::OF_A_BROKER, "another broker answered in its place");
-                return notes;
+                return (notes, setup);
             }
             Ok((_, reading)) => machine::clock(reading, &mut notes),
             Err(error) => notes.skip([Check::Addresses, Check::Clocks], &reason(&error)),
         }
         match ask::<Machine>(&mut client, MACHINE).await {
-            Ok(facts) => machine::judge(facts, clock::wall().as_millis(), &mut notes),
+            Ok(facts) => {
+                setup.exposure = facts.exposure;
+                if facts.is_standalone == Some(true) && self.broker_count > 1 {
+                    notes.warn(STANDALONE.to_owned());
+                }
+                machine::judge(facts, clock::wall().as_millis(), &mut notes);
+            }
             Err(error) => notes.skip(OF_THE_MACHINE, &reason(&error)),
         }
-        match default_factor(&mut client, self.id).await {
+        let settings = configs::all(&mut client, Kind::Broker, &self.id.to_string()).await;
+        if let Ok(settings) = &settings {
+            setup.makes_backups = setting(settings, "backup.enable").ok();
+            setup.flushes_on_ack = setting(settings, "flush.on.ack").ok();
+        }
+        match settings.and_then(|it| setting(&it, "default.replication.factor")) {
             Ok(factor) => replication::default_factor(factor, self.broker_count, &mut notes),
             Err(error) => notes.skip([Check::Replication], &reason(&error)),
         }
         let no_topics = std::collections::BTreeMap::new();
         let dirs = log_dirs::ask(&client, &[self.id], Some(&no_topics)).await;
         machine::space(&dirs, &mut notes);
-        notes
+        let levels = upgrade::levels(&mut client).await.ok();
+        setup.can_upgrade = levels.map(|(level, highest)| level < highest);
+        (notes, setup)
     }
 
     /// Whether the address leads to a broker of the right cluster.
@@ -177,22 +194,11 @@ async fn read_clock(client: &mut Client) -> Result<(i32, Reading)> {
 }
 
 async fn ask<T: DeserializeOwned>(client: &mut Client, name: &'static str) -> Result<T> {
-    let answer = client.call_any(&facts_request(name)).await?;
-    let result = answer.decode()?.results.pop().unwrap_or_default();
-    if result.error_code != ErrorCode::InvalidRequest {
-        told(result.error_code, result.error_message.as_deref())?;
-    }
-    let Some(json) = result.configs.first().and_then(|one| one.value.as_deref()) else {
-        bail!("the broker does not report this; it is Apache Kafka or an older release of ottla");
-    };
-    serde_json::from_str(json).context("cannot parse the broker's report")
+    facts::read(&client.call_any(&facts::request(name)).await?)
 }
 
-/// The replication factor of new topics, as the broker would choose it.
-async fn default_factor(client: &mut Client, id: i32) -> Result<usize> {
-    const KEY: &str = "default.replication.factor";
-    let settings = configs::all(client, Kind::Broker, &id.to_string()).await?;
-    let factor = settings.iter().find(|(key, _)| key == KEY);
-    let factor = factor.and_then(|(_, value)| value.parse().ok());
-    factor.with_context(|| format!("the broker does not report {KEY}"))
+fn setting<T: FromStr>(settings: &[(String, String)], key: &str) -> Result<T> {
+    let found = settings.iter().find(|(name, _)| name == key);
+    let value = found.and_then(|(_, value)| value.parse().ok());
+    value.with_context(|| format!("the broker does not report {key}"))
 }

@@ -6,18 +6,24 @@ use crate::sasl::Mechanism;
 use crate::security::{HTTP_LISTENER, ListenerSecurity};
 use crate::security_keys::{self, LISTENER_PREFIX};
 use crate::tls::{ClientAuth, QUORUM_CHOICES};
-use crate::{Bracketed, NodeConfig, broker_keys, providers};
+use crate::{Bracketed, Listener, NodeConfig, broker_keys, providers};
 
 impl NodeConfig {
+    /// The client listeners that other machines can reach.
+    pub fn reachable_listeners(&self) -> impl Iterator<Item = (&Listener, &ListenerSecurity)> {
+        let listeners = self.listeners.iter().zip(&self.security.listeners);
+        listeners.filter(|(listener, _)| !is_loopback(&listener.host))
+    }
+
     /// The listeners that anybody on the network can use without a login, unless `open.to.all` says that this is meant.
     pub fn open_listeners(&self) -> Vec<String> {
         if self.values.text(security_keys::OPEN_TO_ALL.name) == Some("true") {
             return Vec::new();
         }
         let security = &self.security;
-        let clients = self.listeners.iter().zip(&security.listeners);
-        let clients = clients
-            .filter(|(listener, asks)| !is_loopback(&listener.host) && !asks.authenticates());
+        let clients = self
+            .reachable_listeners()
+            .filter(|(_, asks)| !asks.authenticates());
         let mut open: Vec<String> = clients.map(|(listener, _)| listener.to_string()).collect();
         let is_quorum_closed = (security.secret_file.is_some() || security.quorum.authenticates())
             && !security.allows_unauthenticated_nodes;

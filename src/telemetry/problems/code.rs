@@ -67,7 +67,8 @@ codes! {
              for good, see `ottla quorum recover --help`";
         /// A running node is due to vote, but has not caught up yet.
         VoterAwaited "voter-awaited"
-            "do not stop another voter until this node has caught up, which `ottla quorum status` shows";
+            "do not stop another voter until this node has caught up, which `ottla quorum status` shows; if it has, restart any node \
+             whose --peers (controller.quorum.voters) lacks it, with the full list";
         /// A voter that is only a controller is down or far behind.
         ControllerDown "controller-down"
             "start the controller, or replace it with `ottla quorum add` and `ottla quorum remove`";
@@ -193,9 +194,10 @@ codes! {
         /// Two brokers would make different backups.
         BackupSettingsDiffer "backup-settings-differ"
             "give all brokers the same backup settings, and restart those that you changed";
-        /// A listener's certificate expires within 14 days, or has expired.
+        /// A listener's certificate has expired, or is in the last tenth of its life. That is at least 14 days and at most 60.
         CertificateExpiring "certificate-expiring"
-            "replace the certificate in the node's key store; the node reloads the file without a restart";
+            "replace the certificate in the node's key store, with `ottla cluster init DIRECTORY --renew` if that command made it; \
+             the node reloads the file without a restart";
         /// A changed key store or trust store is unusable, so the node still uses the previous one.
         CertificateNotLoaded "certificate-not-loaded"
             "correct the key store or trust store before you restart the node; the node reloads the file by itself";

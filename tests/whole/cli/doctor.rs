@@ -71,3 +71,31 @@ fn a_user_without_rights_learns_nothing_about_the_node() {
     assert!(said.contains("passed: connection\n"), "{said}");
     assert!(!said.contains("num.io.threads"), "{said}");
 }
+
+#[test]
+fn advice_about_a_reachable_node_leaves_the_exit_code_alone() {
+    let address = free_address();
+    let mut lab = Lab::alone_at((std::net::Ipv4Addr::UNSPECIFIED, address.port()).into());
+    lab.listen(
+        "PLAINTEXT",
+        &[
+            "open.to.all=true",
+            &format!("advertised.listeners=PLAINTEXT://{address}"),
+        ],
+    );
+    let run = |line| run_against(&address.to_string(), line, "").succeeded();
+    run("cluster downgrade --to 24 --yes");
+    let said = run("doctor");
+    for words in [
+        "without a login",
+        "no backups",
+        "flush.on.ack",
+        "cluster upgrade",
+    ] {
+        assert!(
+            said.lines()
+                .any(|it| it.starts_with("advice: ") && it.contains(words)),
+            "{words}: {said}"
+        );
+    }
+}

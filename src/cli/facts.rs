@@ -1,0 +1,59 @@
+//! Asks brokers for facts about themselves (docs/formats/protocol-extensions.md).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use ottla_client::{Answer, Client, told};
+use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::facts::{FACTS_RESOURCE, RELEASE};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use serde::de::DeserializeOwned;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// A broker that hangs delays a list of brokers by no more than this.
+const RELEASE_WITHIN: Duration = Duration::from_secs(2);
+
+/// The request for one resource of a node's facts.
+pub(crate) fn request(name: &str) -> DescribeConfigsRequest<'_> {
+    DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: FACTS_RESOURCE,
+            resource_name: name.into(),
+            configuration_keys: None,
+        }],
+        ..DescribeConfigsRequest::default()
+    }
+}
+
+/// Reads a resource that has one entry.
+pub(crate) fn read<T: DeserializeOwned>(answer: &Answer<DescribeConfigsRequest<'_>>) -> Result<T> {
+    let result = answer.decode()?.results.pop().unwrap_or_default();
+    if result.error_code != ErrorCode::InvalidRequest {
+        told(result.error_code, result.error_message.as_deref())?;
+    }
+    let Some(json) = result.configs.first().and_then(|one| one.value.as_deref()) else {
+        bail!("the broker does not report this; it is Apache Kafka or an older release of ottla");
+    };
+    serde_json::from_str(json).context("cannot parse the broker's report")
+}
+
+/// The release of each of these brokers that tells it.
+pub(crate) async fn releases(client: &Client, brokers: &[i32]) -> BTreeMap<i32, String> {
+    let mut calls = JoinSet::new();
+    for &id in brokers {
+        let Ok(link) = client.broker(id) else {
+            continue;
+        };
+        calls.spawn(async move {
+            let answer = timeout(RELEASE_WITHIN, link.call(&request(RELEASE)))
+                .await
+                .ok()?
+                .ok()?;
+            Some((id, read(&answer).ok()?))
+        });
+    }
+    calls.join_all().await.into_iter().flatten().collect_tree()
+}
