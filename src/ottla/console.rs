@@ -151,6 +151,12 @@ impl Console {
             .is_some_and(|it| it.metadata.load().topics().by_name(name).is_none())
     }
 
+    /// `None` until the node serves clients.
+    pub(crate) fn cluster_id(&self) -> Option<String> {
+        let broker = self.monitor.serving_broker()?;
+        Some(broker.cluster_id(&broker.metadata.image()).to_owned())
+    }
+
     fn thread(&self) -> std::io::Result<mpsc::Sender<Job>> {
         let mut thread = self.thread.lock();
         if let Some(jobs) = &*thread {

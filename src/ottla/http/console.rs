@@ -19,6 +19,8 @@ use super::sessions::Sessions;
 use crate::config::{ConsoleMode, Secret};
 use crate::console::commands::Request;
 use crate::console::{Console, Outcome, User, files};
+use crate::metadata::acl::Operation;
+use crate::security::authorizer::{Caller, Resource};
 
 const JSON: &str = "application/json";
 const SESSION: &str = "x-ottla-session";
@@ -140,8 +142,22 @@ impl ConsoleRoutes {
                 json!({})
             }
             "user" => {
+                let principal = principal?;
+                let caller = Caller {
+                    principal: &principal,
+                    address: client.address.ip(),
+                };
+                let access = &guard.security.access;
+                // A page that opens during the start should not hide anything for as long as it stays open.
+                let may = |operation| {
+                    access.is_too_early_for(&principal)
+                        || access.permits(caller, operation, Resource::Cluster)
+                };
                 json!({
-                    "principal": &*principal?,
+                    "principal": &*principal,
+                    "sees_cluster": may(Operation::Describe),
+                    "sees_settings": may(Operation::DescribeConfigs),
+                    "cluster_id": self.console.cluster_id(),
                     "may_change": may_change,
                     "has_outside_registry": self.console.has_outside_registry(),
                     "version": crate::VERSION,

@@ -10,11 +10,17 @@ export const storedAs = (name) => (location.pathname === "/" ? name : `${locatio
 
 const SESSION = storedAs("ottla-session");
 
-/** Who is signed in, and whether this console changes things. */
-export const user = { principal: "", may_change: false, has_outside_registry: false, version: "" };
+/** Who is signed in, and whether this console changes things. The two `sees_` fields are Describe and DescribeConfigs on the cluster. */
+export const user = {
+  principal: "", may_change: false, sees_cluster: false, sees_settings: false, has_outside_registry: false, version: "",
+  cluster_id: /** @type {string | null} */ (null),
+};
 
 /** The node wants a login. */
 export class SignedOut extends Error {}
+
+/** @param {unknown} error */
+export const isDenial = (error) => /authorization.failed|not authorized/i.test(String(error));
 
 /** Shows the node that this is its own page, if a proxy changes the Host header. No other origin can read it. */
 let secret = "";

@@ -1,6 +1,6 @@
 // The parts that views are made of. A string always becomes a text node: nothing here parses markup.
 
-import { poll } from "./api.js";
+import { isDenial, poll } from "./api.js";
 import { clip, reason, visible } from "./format.js";
 
 /** @typedef {Node | string | number | null | undefined | false} Child */
@@ -109,7 +109,8 @@ function summarized(warnings) {
 }
 
 /**
- * A box that `look` keeps up to date. What goes wrong is shown in it, and so is the command that tells the same.
+ * A box that `look` keeps up to date. What goes wrong is shown in it, and so is the command that tells the same. If the user
+ * may not see its contents, a plain sentence replaces them.
  * @param {Place} place
  * @param {{ title?: string, actions?: Child[], command?: string, pause?: number }} about
  * @param {() => Promise<string[] | void>} look May return warnings.
@@ -118,6 +119,18 @@ function summarized(warnings) {
 export function panel({ signal }, { title, actions = [], command, pause = 2000 }, look, ...children) {
   const trouble = notice();
   const head = (title || actions.some(Boolean)) && row(title && h("h2", {}, title), actions);
-  void poll(signal, pause, () => look().then((warnings) => fill(trouble, summarized(warnings ?? [])), (error) => fill(trouble, reason(error))));
-  return h("section", { class: "panel stack" }, head, trouble, children, command && h("code", { class: "command" }, clip(command)));
+  const refusal = h("p", { class: "dim refusal" }, title && `${title}: `, "You do not have permission to see this.");
+  const node = h("section", { class: "panel stack" }, head, trouble, children, command && h("code", { class: "command" }, clip(command)), refusal);
+  /** @param {unknown} error */
+  function fail(error) {
+    const isForbidden = node.classList.toggle("forbidden", isDenial(error));
+    fill(trouble, !isForbidden && reason(error));
+  }
+  /** @param {string[] | void} warnings */
+  function succeed(warnings) {
+    node.classList.remove("forbidden");
+    fill(trouble, summarized(warnings ?? []));
+  }
+  void poll(signal, pause, () => look().then(succeed, fail));
+  return node;
 }

@@ -20,21 +20,22 @@ import { transaction, transactions } from "./views/transactions.js";
 
 /** @import { Place } from "./dom.js" */
 
-/** @type {{ title: string, all: (place: Place) => Node, one?: (place: Place, name: string) => Node }[]} */
+/** @type {{ title: string, all: (place: Place) => Node, one?: (place: Place, name: string) => Node, isListed?: () => boolean }[]} */
 const VIEWS = [
   { title: "Overview", all: overview, one: problem },
   { title: "Topics", all: topics, one: topic },
   { title: "Schemas", all: schemas, one: subject },
   { title: "Groups", all: groups, one: group },
   { title: "Transactions", all: transactions, one: transaction },
-  { title: "Brokers", all: brokers, one: broker },
-  { title: "Storage", all: storage },
-  { title: "Mirrors", all: mirrors, one: mirror },
-  { title: "Clients", all: clients },
-  { title: "Access", all: access },
+  { title: "Brokers", all: brokers, one: broker, isListed: () => user.sees_cluster },
+  { title: "Storage", all: storage, isListed: () => user.sees_cluster },
+  { title: "Mirrors", all: mirrors, one: mirror, isListed: () => user.sees_cluster },
+  { title: "Clients", all: clients, isListed: () => user.sees_cluster },
+  { title: "Access", all: access, isListed: () => user.sees_cluster || user.sees_settings },
 ];
 
 const menu = h("nav", { "aria-label": "Views" });
+const cluster = h("div", { class: "cluster" });
 const who = h("div", { class: "who" });
 const main = h("main", { tabindex: -1 });
 let shown = new AbortController();
@@ -63,11 +64,22 @@ function show() {
   if (!view) return;
   const place = { signal: shown.signal, path, query: new URLSearchParams(query) };
   const name = view.one && path[1];
-  document.title = `${clip(name || view.title, 60)} \u00b7 ottla`;
-  fill(menu, VIEWS.map((other) => h("a", { href: href(other.title.toLowerCase()), "aria-current": other === view && "page" }, other.title)));
+  document.title = `${clip(name || view.title, 60)} \u00b7 ${location.hostname} \u00b7 ottla`;
+  const listed = VIEWS.filter(({ isListed }) => isListed?.() ?? true);
+  fill(menu, listed.map((other) => h("a", { href: href(other.title.toLowerCase()), "aria-current": other === view && "page" }, other.title)));
   main.replaceChildren(view.one && name !== undefined ? view.one(place, name) : view.all(place));
   main.focus({ preventScroll: true });
   scrollTo(0, 0);
+}
+
+/** Names the cluster in the header. Its colour follows from its id, so it is the same on all of its nodes. */
+function showCluster() {
+  const id = user.cluster_id;
+  if (!id) return;
+  const hue = [...id].reduce((sum, character) => (sum * 31 + character.charCodeAt(0)) % 360, 0);
+  document.body.style.setProperty("--cluster", `oklch(65% 0.17 ${hue})`);
+  cluster.title = `Cluster ${id}, at ${location.host}`;
+  fill(cluster, h("strong", {}, location.hostname), h("span", {}, id));
 }
 
 function askForLogin() {
@@ -102,11 +114,12 @@ async function start() {
   const readOnly = h("span", { title: "Start the node with http.console=write, or with users, to change things here." }, badge("read only", "dim"));
   const name = user.principal.replace(/^User:/, "");
   fill(who, !user.may_change && readOnly, name !== "ANONYMOUS" && clip(name, 40), hasSession() && button("Sign out", () => signOut().finally(start)));
+  showCluster();
   show();
 }
 
 const brand = h("a", { class: "brand", href: "#/" }, h("img", { src: "console/icon.svg", alt: "", width: 24, height: 24 }), "ottla");
-document.body.append(h("header", {}, brand, menu, who), main);
+document.body.append(h("header", {}, brand, cluster, menu, who), main);
 addEventListener("hashchange", show);
 addEventListener("signed-out", () => user.principal && askForLogin());
 addEventListener("keydown", (event) => {

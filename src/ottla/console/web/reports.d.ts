@@ -22,7 +22,7 @@ export interface Partition {
   under_replicated?: boolean; remote_bytes?: number | null; local_start_offset?: number | null; remote_end_offset?: number | null;
 }
 export interface Description { name: string; configs: Setting[]; partitions: Partition[] }
-export interface Broker { id: number; rack: string | null; host: string; port: number; state: string; assignments: string; controller: boolean; leaders: number; replicas: number }
+export interface Broker { id: number; rack: string | null; host: string; port: number; state: string; assignments: string; controller: boolean; leaders: number; replicas: number; release: string | null }
 export interface Directory { path: string; error: string | null; cordoned: boolean; log_bytes: number; free_bytes: number | null; total_bytes: number | null }
 export interface Offsets { start_offset: number; end_offset: number }
 export interface DamagedReplica { topic: string; partition: number; broker: number; state: string; missing: Offsets[]; lost: Offsets[] }

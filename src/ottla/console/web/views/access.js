@@ -124,6 +124,7 @@ const PARTS = new Map(Object.entries({ users, acls, quotas }));
 
 /** @param {Place} place */
 export function access(place) {
-  const part = PARTS.has(place.path[1] ?? "") ? String(place.path[1]) : "users";
-  return stack(h("h1", {}, "Access"), tabs(["access"], ["Users", "ACLs", "Quotas"], part), PARTS.get(part)?.(place));
+  const part = PARTS.has(place.path[1] ?? "") ? String(place.path[1]) : user.sees_cluster ? "users" : "quotas";
+  const listed = [...(user.sees_cluster ? ["Users", "ACLs"] : []), ...(user.sees_settings ? ["Quotas"] : [])];
+  return stack(h("h1", {}, "Access"), tabs(["access"], listed, part), PARTS.get(part)?.(place));
 }

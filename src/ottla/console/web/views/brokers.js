@@ -72,9 +72,10 @@ export function brokers(place) {
     { title: "State", value: (one) => one.state, show: (one) => [stateBadge(one), ASSIGNMENTS.has(one.assignments) && h("span", { class: "warn" }, ` ${ASSIGNMENTS.get(one.assignments)}`)] },
     { title: "Address", value: (one) => `${one.host}:${one.port}`, wide: true },
     { title: "Rack", value: (one) => one.rack, wide: true },
+    { title: "Release", value: (one) => one.release, wide: true },
     { title: "Leaders", value: (one) => one.leaders, number: count },
     { title: "Replicas", value: (one) => one.replicas, number: count },
-    { title: "", show: (one) => one.state !== "fenced" && link("Settings", "brokers", one.id, "settings"), wide: true },
+    { title: "", show: (one) => user.sees_settings && one.state !== "fenced" && link("Settings", "brokers", one.id, "settings"), wide: true },
   ], { empty: "" });
   const quorum = table((/** @type {Voter} */ one) => one.id, [
     { title: "Node", value: (one) => one.id, number: count },
@@ -96,7 +97,7 @@ export function brokers(place) {
     h("h1", {}, "Brokers"),
     panel(place, { command: "ottla broker list", pause: 500 }, async () => list.set((await run("broker list")).brokers), list.node, scope),
     moves(place),
-    panel(place, { title: "Disks", command: "ottla broker describe ID", pause: 15_000 }, lookAtDisks, directories.node),
+    user.sees_cluster && panel(place, { title: "Disks", command: "ottla broker describe ID", pause: 15_000 }, lookAtDisks, directories.node),
     panel(place, { title: "Metadata quorum", command: "ottla quorum status", pause: 5000 }, async () => quorum.set((await run("cluster status")).quorum?.members ?? []), quorum.node),
   );
 }
@@ -145,10 +146,10 @@ export function broker(place, id) {
       const limit = ASSIGNMENTS.get(one.assignments);
       const action = limit ? button("Recommission", () => recommission(id)) : button("Drain", () => drain(id));
       fill(actions, limit && badge(limit, "warn"), user.may_change && action);
-      figures.set({ State: stateBadge(one), Address: `${one.host}:${one.port}`, Rack: one.rack ?? "\u2013", Leaders: count(one.leaders), Replicas: count(one.replicas) });
+      figures.set({ State: stateBadge(one), Address: `${one.host}:${one.port}`, Rack: one.rack ?? "\u2013", Release: one.release ?? "\u2013", Leaders: count(one.leaders), Replicas: count(one.replicas) });
       directories.set((one.directories ?? []).map((disk) => ({ ...disk, broker: one.id })));
     }, figures.node, directories.node),
-    tabs(["brokers", id], ["Partitions", "Settings"], part),
+    user.sees_settings && tabs(["brokers", id], ["Partitions", "Settings"], part),
     part === "partitions" && historyPanel(place, "broker", id),
     (part === "settings" ? brokerSettings : partitions)(place, id),
   );

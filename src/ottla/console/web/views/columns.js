@@ -1,5 +1,6 @@
 // Columns that several views have.
 
+import { user } from "../api.js";
 import { badge, h, href, link } from "../dom.js";
 import { bytes, count, duration, time } from "../format.js";
 
@@ -71,7 +72,7 @@ export const BEHIND = [
 ];
 
 /** @param {number | null | undefined} id */
-export const brokerLink = (id) => (id === null || id === undefined ? h("span", { class: "bad" }, "none") : link(id, "brokers", id));
+export const brokerLink = (id) => (id === null || id === undefined ? h("span", { class: "bad" }, "none") : user.sees_cluster ? link(id, "brokers", id) : String(id));
 
 /** @param {Omit<Partition, "bytes">} partition */
 function inSync({ leader, isr, replicas, under_replicated: isUnderReplicated }) {

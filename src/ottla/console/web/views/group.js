@@ -148,8 +148,8 @@ export function group(place, name) {
     row(h("h1", {}, clip(name)), mark, button("Edit offsets", () => editOffsets(name, topics), "primary"), user.may_change && remove),
     sections("progress"),
     h("section", { class: "panel figures" }, figures.node),
-    historyPanel(place, "group", name),
     letters,
     panel(place, { title: "Partitions", command: `${commandLine("group describe", [name])}; ${commandLine("top", ["lag", name])}` }, lookAtOffsets, progress, h("h2", {}, "Members"), members.node),
+    historyPanel(place, "group", name),
   );
 }

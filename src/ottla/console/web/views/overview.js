@@ -161,11 +161,11 @@ export function overview(place) {
 
   return stack(
     h("h1", {}, "Overview"),
-    health,
+    user.sees_cluster ? health : h("p", { class: "dim" }, "These are the topics and groups that you have permission to see."),
     lesser,
-    panel(place, { command: "ottla cluster status", pause: 500 }, lookAtCluster, cluster.node, damage, about),
+    user.sees_cluster && panel(place, { command: "ottla cluster status", pause: 500 }, lookAtCluster, cluster.node, damage, about),
     panel(place, { title: "Consumer lag", command: "ottla top groups --sort lag" }, lookAtGroups, behind.node),
-    historyPanel(place, "cluster"),
+    user.sees_cluster && historyPanel(place, "cluster"),
     panel(place, { title: "Traffic", command: "ottla top topics" }, lookAtTopics, traffic.node, busiest.node),
   );
 }

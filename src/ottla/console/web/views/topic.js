@@ -1,6 +1,6 @@
 // One topic: its messages, history, partitions, settings, readers and producers.
 
-import { commandLine, run, user } from "../api.js";
+import { commandLine, isDenial, run, user } from "../api.js";
 import { button, facts, fill, h, href, link, panel, row, sentence, stack, tabs } from "../dom.js";
 import { dialog, field } from "../form.js";
 import { bytes, count, time } from "../format.js";
@@ -46,6 +46,7 @@ function partitions(place, name) {
       // A user who may not read the topic's settings still sees its leaders and rates.
       const known = logs.map((log) => ({ ...log, partition: log.partition ?? 0, leader: log.leader ?? null, replicas: [], isr: [], log_start_offset: null, high_watermark: null }));
       if (known.length > 0) list.set(known.sort((a, b) => a.partition - b.partition));
+      if (top.status === "fulfilled" && known.length > 0 && isDenial(described.reason)) return top.value.warnings;
       throw described.reason;
     }
     const traffic = new Map(logs.map((log) => [log.partition, log]));

@@ -3,7 +3,7 @@
 import { poll, run, user } from "../api.js";
 import { badge, button, h, href, link, panel, row, stack } from "../dom.js";
 import { dialog, field } from "../form.js";
-import { count, reason } from "../format.js";
+import { count } from "../format.js";
 import { table } from "../table.js";
 import { readable } from "../units.js";
 import { TRAFFIC, kinds, measured } from "./columns.js";
@@ -71,12 +71,9 @@ export function topics(place) {
   ], { empty: "There are no topics yet, or none that you may see.", filter: "Filter topics" });
   /** @type {Set<string>} */
   let damaged = new Set();
-  const denied = new AbortController();
-  void poll(AbortSignal.any([place.signal, denied.signal]), 10_000, () => run("cluster status").then(
-    (status) => void (damaged = new Set(status.damaged_replicas.map(({ topic }) => topic))),
-    // A user who may not describe the cluster sees no damage, and should not fill the audit log with refusals.
-    (error) => void (/authoriz/i.test(reason(error)) && denied.abort()),
-  ));
+  // The list's own panel reports a cluster that does not answer.
+  const lookForDamage = () => run("cluster status").then((status) => void (damaged = new Set(status.damaged_replicas.map(({ topic }) => topic))), () => {});
+  if (user.sees_cluster) void poll(place.signal, 10_000, lookForDamage);
   /** @type {Map<string, Log>} */
   let traffic = new Map();
 
