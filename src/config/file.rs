@@ -16,6 +16,8 @@ use crate::ConfigError;
 
 /// The largest file that is read: a configuration is pages, not data.
 const FILE_SIZE_MAX: u64 = 4 << 20;
+/// In a node's file, this stands for the directory of that file. A relative path would start at the working directory.
+pub const OWN_DIRECTORY: &str = "${config.dir}";
 
 /// The keys and values of the file, in its order.
 ///
@@ -23,6 +25,28 @@ const FILE_SIZE_MAX: u64 = 4 << 20;
 /// [`ConfigError`] if the file cannot be read or parsed.
 pub fn read(path: &Path) -> Result<Vec<(String, String)>, ConfigError> {
     pairs(path, &read_text(path)?)
+}
+
+/// Reads a node's file, and replaces [`OWN_DIRECTORY`] in its values.
+pub(crate) fn read_node(path: &Path) -> Result<Vec<(String, String)>, ConfigError> {
+    let mut pairs = read(path)?;
+    for (_, value) in &mut pairs {
+        if value.contains(OWN_DIRECTORY) {
+            let absolute = std::path::absolute(path).ok();
+            let directory = absolute
+                .as_deref()
+                .and_then(Path::parent)
+                .and_then(Path::to_str);
+            let directory = directory.ok_or_else(|| {
+                syntax(
+                    path,
+                    "the path of its directory is not valid UTF-8: move the file",
+                )
+            })?;
+            *value = value.replace(OWN_DIRECTORY, directory);
+        }
+    }
+    Ok(pairs)
 }
 
 /// Reads a client's file. The settings of librdkafka also appear under the names that the Java client has for them.

@@ -225,7 +225,7 @@ impl StaticConfig {
         let mut config = Self::default();
         config.give_all_env(IMAGE, sources)?;
         if let Some(path) = &sources.file {
-            let pairs = file::read(path)?;
+            let pairs = file::read_node(path)?;
             config.empty_file = pairs.is_empty().then(|| path.clone());
             let mut previous = "";
             for (key, value) in &pairs {
