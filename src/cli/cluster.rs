@@ -1,4 +1,4 @@
-//! `ottla cluster`: the cluster's status, its health, its feature level, its read-only state, and its restore from a backup.
+//! `ottla cluster`: the cluster's setup, its status, its health, its feature level, its read-only state, and its restore from a backup.
 
 mod damage;
 mod disks;
@@ -6,6 +6,7 @@ mod downgrade;
 mod enforcement;
 mod health;
 mod history;
+pub(super) mod init;
 mod read_only;
 pub mod restore;
 mod status;
@@ -23,6 +24,13 @@ use crate::problems::Reported;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
+    /// Write the files of a secured cluster, add nodes to them, or renew their certificates
+    #[command(
+        after_help = "The command contacts no machine. It writes a certificate authority, a directory for each node, and the settings \
+        of clients and Prometheus. The cluster gets TLS, logins, ACLs, an audit log and the user admin. Later runs remember the flags \
+        of earlier ones, and never overwrite the authority, a secret or a file that you have edited."
+    )]
+    Init(Box<init::Options>),
     /// Show the brokers, the metadata quorum, and any problems with partitions
     Status(StatusOptions),
     /// Check the cluster's health (exit code 0 if healthy, 10 if not)
@@ -65,7 +73,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::Downgrade(options) => downgrade::run(options).await,
         Command::ReadOnly(options) => read_only::set(options).await,
         Command::Writable(options) => read_only::end(options).await,
-        Command::Restore(_) => {
+        Command::Init(_) | Command::Restore(_) => {
             bail!("this command cannot run inside another process: run it with the `ottla` program")
         }
     }

@@ -41,6 +41,7 @@ mod mirror;
 mod node;
 mod output;
 mod partition;
+mod private_file;
 mod problems;
 mod produce;
 mod producer;
@@ -184,7 +185,7 @@ enum Command {
     /// Back the cluster up to its object store; `ottla cluster restore` restores a backup
     #[command(subcommand)]
     Backup(backup::Command),
-    /// Show the cluster's status, check its health, upgrade its feature level, make it read-only, or restore it from a backup
+    /// Set up a secured cluster, show its status, check its health, upgrade it, make it read-only, or restore it from a backup
     #[command(subcommand)]
     Cluster(cluster::Command),
     /// Look for mistakes in the setup of a cluster (exit code 10 if there are any)
@@ -365,6 +366,7 @@ pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
         Command::Node(command) => node::run(command, server),
         Command::Quorum(quorum::Command::Recover(options)) => recovery::run(*options, server),
         Command::Cluster(cluster::Command::Restore(options)) => restore::run(*options, server),
+        Command::Cluster(cluster::Command::Init(options)) => cluster::init::run(&options),
         Command::Import(command) => import::run(command, server),
         Command::Debug(command) => block_on(debug::run(command, server)),
         Command::Dev(options) => block_on(dev::run(options)),

@@ -44,8 +44,9 @@ pub(super) struct Start {
     /// --listen
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<HostPort>,
-    /// The address for metrics and health checks (http.listener), or off; prefix it with https://
-    /// to use TLS [default: 127.0.0.1:9644, or a free port if that one is taken]
+    /// The address for the console, metrics, health checks, the schema registry and writes over HTTP
+    /// (http.listener), or off; prefix it with https:// to use TLS
+    /// [default: 127.0.0.1:9644, or a free port if that one is taken]
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
     /// The failure domain of this node (broker.rack)

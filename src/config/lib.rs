@@ -60,8 +60,7 @@ pub use group::GroupConfig;
 pub use http::{ConsoleMode, DEFAULT_HTTP, HttpConfig};
 pub use ineffective::Ineffective;
 pub use layers::{ConfigSource, Layers, Overrides};
-pub use listener::Bracketed;
-pub use listener::{Endpoint, Listener, Peer, SecurityProtocol};
+pub use listener::{Bracketed, Endpoint, Listener, Peer, SecurityProtocol, is_loopback};
 pub use live::{DELETED_TOPIC_RETENTION, LiveConfig};
 pub use membership::{MembershipConfig, Roles};
 pub use node::{

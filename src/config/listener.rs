@@ -253,7 +253,7 @@ pub(super) fn is_local(advertised: &str) -> bool {
     list_items(advertised).into_iter().all(is_local)
 }
 
-pub(super) fn is_loopback(host: &str) -> bool {
+pub fn is_loopback(host: &str) -> bool {
     host == "localhost"
         || host
             .parse::<IpAddr>()

@@ -8,6 +8,7 @@
 pub mod access;
 pub mod allowlist;
 pub mod audit;
+pub mod authority;
 pub mod authorizer;
 pub mod client;
 pub mod files;

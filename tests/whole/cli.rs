@@ -19,6 +19,7 @@ mod elect;
 mod fake;
 mod group;
 mod health;
+mod init;
 mod inputs;
 mod login;
 mod look;

@@ -3,9 +3,9 @@
 //! Only the owner can read what is written here, and each file is replaced in one step.
 
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -14,6 +14,7 @@ use ottla_config::{Secret, file};
 
 use super::text::{self, FLAGS, Settings};
 use crate::credentials::addresses;
+use crate::private_file;
 
 const CURRENT: &str = "current";
 const ENDING: &str = ".conf";
@@ -112,7 +113,7 @@ impl Store {
     pub(super) fn select(&self, name: Option<&str>) -> Result<()> {
         let path = self.directory.join(CURRENT);
         match name {
-            Some(name) => self.write(&path, &format!("{name}\n")),
+            Some(name) => private_file::write(&path, &format!("{name}\n")),
             None => remove(&path),
         }
     }
@@ -136,9 +137,9 @@ impl Store {
     pub(super) fn save(&self, name: &str, text: &str, password: Option<&Secret>) -> Result<()> {
         let (path, saved) = (self.file(name)?, self.directory.join(saved_password(name)));
         if let Some(password) = password {
-            self.write(&saved, password.expose())?;
+            private_file::write(&saved, password.expose())?;
         }
-        self.write(&path, text)?;
+        private_file::write(&path, text)?;
         if self.load(name)?.path("password-file").as_ref() != Some(&saved) {
             remove(&saved)?;
         }
@@ -149,31 +150,6 @@ impl Store {
         let path = self.existing(name)?;
         remove(&self.directory.join(saved_password(name)))?;
         remove(&path)
-    }
-
-    fn write(&self, path: &Path, text: &str) -> Result<()> {
-        // People link their configuration files to a repository, and the link has to stay.
-        let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        let draft = path.with_added_extension(format!("{:x}.new", rand::random::<u64>()));
-        let write = || {
-            let mut directory = DirBuilder::new();
-            directory
-                .recursive(true)
-                .mode(0o700)
-                .create(&self.directory)?;
-            let mut options = OpenOptions::new();
-            let mut file = options
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(&draft)?;
-            file.write_all(text.as_bytes())?;
-            ottla_platform::file::sync_all(&file)?;
-            fs::rename(&draft, &path)
-        };
-        write()
-            .inspect_err(|_| drop(fs::remove_file(&draft)))
-            .with_context(|| format!("cannot write {}", path.display()))
     }
 }
 

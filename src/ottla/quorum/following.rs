@@ -26,7 +26,7 @@ pub(super) async fn follow_membership_changes(
         if metrics.voters.len() > 1 && std::mem::take(&mut would_found) {
             tracing::warn!(
                 "the cluster has several voters, but this node's settings name no other node, so with an empty disk it would create \
-                 a second cluster: give it --join with the addresses of the others at its next start"
+                 a second cluster: give it its new file from `ottla cluster init`, or --join with the addresses of the others"
             );
         }
         if let Some(address) = connections.roster().own_address()

@@ -1,0 +1,316 @@
+//! The nodes and settings of a cluster, as the runs of `ottla cluster init` have given them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use anyhow::{Context as _, Result, ensure};
+use ottla_config::{Bracketed, REMOTE_STORAGE_URL};
+use ottla_security::authority::is_host;
+use serde::{Deserialize, Serialize};
+
+use super::{Options, clients, directory, keys};
+
+/// The directory that the packaged systemd unit lets a node write to.
+pub(super) const DEFAULT_DATA: &str = "/var/lib/ottla";
+const VOTERS_MAX: usize = 3;
+/// A node's directory has the name of its host, beside these.
+const RESERVED: [&str; 6] = [
+    clients::ADMIN,
+    clients::APPLICATIONS,
+    clients::PROMETHEUS,
+    directory::MANIFEST,
+    keys::SECRETS,
+    keys::TRUST_STORE,
+];
+
+/// `HOST` or `ID@HOST` on the command line.
+#[derive(Clone, Debug)]
+pub(super) struct Host {
+    id: Option<i32>,
+    name: String,
+}
+
+impl FromStr for Host {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let Some((id, name)) = text.split_once('@') else {
+            return Ok(Self {
+                id: None,
+                name: host_name(text)?,
+            });
+        };
+        Ok(Self {
+            id: Some(
+                id.parse()
+                    .map_err(|_| "expected the node's number before the @")?,
+            ),
+            name: host_name(name)?,
+        })
+    }
+}
+
+pub(super) fn host_name(text: &str) -> Result<String, &'static str> {
+    let name = text.trim_matches(['[', ']']).to_ascii_lowercase();
+    is_host(&name)
+        .then_some(name)
+        .ok_or("expected a host name without a final dot, or an IP address; --port sets the port")
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Node {
+    pub(super) id: i32,
+    pub(super) host: String,
+    pub(super) data: String,
+    pub(super) port: u16,
+    pub(super) quorum_port: u16,
+    pub(super) http_port: u16,
+}
+
+impl Node {
+    pub(super) fn address(&self, port: u16) -> String {
+        format!("{}:{port}", Bracketed(&self.host))
+    }
+
+    /// The colons of an IPv6 address are replaced, because scp and config providers split paths at them.
+    pub(super) fn directory(&self) -> String {
+        self.host.replace(':', "_")
+    }
+
+    pub(super) fn file(&self, name: &str) -> String {
+        format!("{}/{name}", self.directory())
+    }
+
+    fn with(&self, options: &Options) -> Self {
+        Self {
+            data: options.data.as_ref().unwrap_or(&self.data).clone(),
+            port: options.port.unwrap_or(self.port),
+            quorum_port: options.quorum_port.unwrap_or(self.quorum_port),
+            http_port: options.http_port.unwrap_or(self.http_port),
+            ..self.clone()
+        }
+    }
+
+    fn check(&self) -> Result<()> {
+        let host = &self.host;
+        ensure!(host != "renew", "to renew the certificates, write --renew");
+        ensure!(
+            is_host(host) && !RESERVED.contains(&host.as_str()),
+            "a node cannot be called {host}: use its full host name or its IP address"
+        );
+        ensure!(
+            self.data.split(',').all(|it| it.starts_with('/')),
+            "the data directory of {host} must be an absolute path, such as {DEFAULT_DATA}"
+        );
+        let ports = BTreeSet::from([self.port, self.quorum_port, self.http_port]);
+        ensure!(
+            ports.len() == 3 && !ports.contains(&0),
+            "{host} needs three different ports above 0: check --port, --quorum-port and --http-port"
+        );
+        Ok(())
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Layout {
+    /// In the order in which they were added.
+    pub(super) nodes: Vec<Node>,
+    /// It outlasts a removed node, because a cluster refuses the id of one that was decommissioned.
+    highest_id: Option<i32>,
+    pub(super) aliases: Vec<String>,
+    pub(super) settings: BTreeMap<String, String>,
+    /// The file with the authority's key, relative to the cluster's directory. `None` if the operator supplies the certificates.
+    pub(super) authority_key: Option<PathBuf>,
+}
+
+impl Layout {
+    /// The nodes in `controller.quorum.voters`. They create a cluster only if all of them have none, and any other node only joins.
+    pub(super) fn voters(&self) -> &[Node] {
+        &self.nodes[..self.nodes.len().min(VOTERS_MAX)]
+    }
+
+    pub(super) fn has_store(&self) -> bool {
+        self.settings.contains_key(REMOTE_STORAGE_URL)
+    }
+
+    /// Returns the layout after a run with these options.
+    pub(super) fn with(&self, options: &Options) -> Result<Self> {
+        let directory = options.directory.to_string_lossy();
+        ensure!(
+            directory.parse::<IpAddr>().is_err(),
+            "the first argument is the directory for the files, as in `ottla cluster init prod {directory}`"
+        );
+        let mut next = self.clone();
+        for host in &options.hosts {
+            next.add(host, options)?;
+        }
+        let last = next.nodes.last().with_context(|| {
+            format!("{directory} has no cluster yet: name the nodes, as in `ottla cluster init {directory} h1 h2 h3`")
+        })?;
+        ensure!(
+            !options.hosts.is_empty() || last.with(options) == *last,
+            "--data and the ports apply only to new nodes: to change a node, edit {}",
+            directory::MANIFEST
+        );
+        if self.nodes.is_empty() && next.nodes.len() == 1 {
+            next.set("flush.on.ack", "true");
+        }
+        if let Some(url) = &options.store {
+            ensure!(
+                !url.is_empty(),
+                "--store is empty: give it a URL such as s3://BUCKET/PREFIX"
+            );
+            next.set(REMOTE_STORAGE_URL, url);
+            next.set("backup.enable", "true");
+        }
+        for setting in &options.config {
+            next.set(&setting.key, &setting.value);
+        }
+        next.aliases.extend_from_slice(&options.alias);
+        next.aliases.sort();
+        next.aliases.dedup();
+        if let Some(path) = &options.ca_key {
+            next.authority_key = Some(std::path::absolute(path)?);
+        } else if self.nodes.is_empty() && options.ca_cert.is_none() {
+            next.authority_key = Some(keys::AUTHORITY.into());
+        }
+        next.check()?;
+        Ok(next)
+    }
+
+    fn set(&mut self, key: &str, value: &str) {
+        if value.is_empty() {
+            self.settings.remove(key);
+        } else {
+            self.settings.insert(key.to_owned(), value.to_owned());
+        }
+    }
+
+    fn add(&mut self, host: &Host, options: &Options) -> Result<()> {
+        if let Some(known) = self.nodes.iter().find(|it| it.host == host.name) {
+            ensure!(
+                host.id.is_none_or(|id| id == known.id) && known.with(options) == *known,
+                "{} is already node {}, with another id, port or data directory: to change it, edit {}",
+                known.host,
+                known.id,
+                directory::MANIFEST
+            );
+            return Ok(());
+        }
+        let highest_id = self.nodes.iter().map(|it| it.id).max().max(self.highest_id);
+        let id = host
+            .id
+            .unwrap_or_else(|| highest_id.map_or(1, |it| it.saturating_add(1)));
+        self.highest_id = highest_id.max(Some(id));
+        let host = host.name.clone();
+        let node = match self.nodes.last() {
+            Some(before) => Node {
+                id,
+                host,
+                ..before.clone()
+            },
+            None => Node {
+                id,
+                host,
+                data: DEFAULT_DATA.to_owned(),
+                port: 9092,
+                quorum_port: 9093,
+                http_port: 9644,
+            },
+        };
+        self.nodes.push(node.with(options));
+        Ok(())
+    }
+
+    fn check(&self) -> Result<()> {
+        for (index, node) in self.nodes.iter().enumerate() {
+            node.check()?;
+            for earlier in &self.nodes[..index] {
+                ensure!(
+                    earlier.id != node.id && earlier.host != node.host,
+                    "{}@{} and {}@{} need different ids and hosts",
+                    earlier.id,
+                    earlier.host,
+                    node.id,
+                    node.host
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        options: Options,
+    }
+
+    /// The layout after some runs, which are separated by semicolons.
+    pub(in super::super) fn after(runs: &str) -> Result<Layout> {
+        runs.split(';').try_fold(Layout::default(), |layout, run| {
+            let words = ["init", "prod"].into_iter().chain(run.split_whitespace());
+            layout.with(&Line::try_parse_from(words)?.options)
+        })
+    }
+
+    #[test]
+    fn a_later_run_changes_no_earlier_node() {
+        let layout = after("0@a B --port 1; a b; c --data /c; 9@d e").unwrap();
+        let nodes: Vec<_> = layout
+            .nodes
+            .iter()
+            .map(|it| format!("{}@{}{}", it.id, it.address(it.port), it.data))
+            .collect();
+        assert_eq!(
+            nodes.join(" "),
+            "0@a:1/var/lib/ottla 1@b:1/var/lib/ottla 2@c:1/c 9@d:1/c 10@e:1/c"
+        );
+    }
+
+    #[test]
+    fn a_cluster_that_began_alone_keeps_waiting_for_the_disk() {
+        for (runs, waits) in [
+            ("a", true),
+            ("a; b c", true),
+            ("a b c", false),
+            ("a; -c flush.on.ack=", false),
+        ] {
+            assert_eq!(
+                after(runs).unwrap().settings.contains_key("flush.on.ack"),
+                waits,
+                "{runs}"
+            );
+        }
+    }
+
+    #[test]
+    fn mistakes_are_refused_with_their_cause() {
+        for (runs, cause) in [
+            ("--renew", "has no cluster yet"),
+            ("a:9092", "--port sets the port"),
+            ("../a", "expected a host name"),
+            ("a; renew", "write --renew"),
+            ("secrets", "cannot be called"),
+            ("a; 1@b", "different ids"),
+            ("a; 2@a", "already node 1"),
+            ("a; a b --data /other", "already node 1"),
+            ("a; --data /other", "only to new nodes"),
+            ("a --data here", "absolute path"),
+            ("a --port 9093", "different ports"),
+        ] {
+            let error = after(runs).unwrap_err().to_string();
+            assert!(error.contains(cause), "{runs}: {error}");
+        }
+    }
+}
