@@ -27,7 +27,8 @@ pub(crate) const NEEDED_BY_QUEUES: &str = "is a dead-letter topic; without it, t
     queues pile up until deliveries stop";
 pub(crate) const COPIES_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
 const COUNTS: &str = "WAITING jobs have yet to be delivered, and workers hold the LENT ones. DEAD is the total of all jobs that have \
-    failed for good, so a redrive does not lower it. \"New dead letters\" in `ottla queue describe` counts those that are not sent back yet.";
+    failed for good, so a redrive does not lower it. \"New dead letters\" in `ottla queue describe` counts those that are \
+    not sent back yet.";
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {

@@ -63,7 +63,7 @@ fn an_array_longer_than_its_answer() {
 #[test]
 fn a_bootstrap_address_that_accepts_but_never_answers_is_passed_over() {
     let lab = crate::lab::Lab::start();
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let first = silent.local_addr().unwrap();
     lab.run(&format!("topic list -b {first},{}", lab.address(1)), "");
 }

@@ -295,11 +295,9 @@ fn the_first_node_of_a_grown_cluster_waits_for_the_others_after_losing_its_disk(
     add_node(&lab, hosts[2]);
     let second = spawn(&lab, hosts[1]);
     let third = spawn(&lab, hosts[2]);
-    healthy_cluster(3);
-    assert!(
-        client(&lab, "prod/admin.properties", "doctor")
-            .stdout()
-            .contains("on broker 1: its settings name no other node")
+    crate::lab::until_answer(
+        || client(&lab, "prod/admin.properties", "doctor").stdout(),
+        |said| said.contains("on broker 1: its settings name no other node"),
     );
     alone.stop().unwrap();
     let nodes = [spawn(&lab, hosts[0]), second, third];

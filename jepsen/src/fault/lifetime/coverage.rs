@@ -26,6 +26,10 @@ const EXEMPT: &[(&str, &str)] = &[
         "They create a cluster in another way, and never change an existing one.",
     ),
     (
+        "cluster init",
+        "It only writes files, and contacts no cluster. tests/whole/cli/init.rs covers it.",
+    ),
+    (
         "node log-level, client-metrics set, client-metrics delete, quota set",
         "They change only what is logged, measured or throttled. The ledger judges none of that.",
     ),
@@ -34,7 +38,7 @@ const EXEMPT: &[(&str, &str)] = &[
         "The export needs TLS, which a lifetime lacks. The tests of secured standbys use both.",
     ),
     (
-        "group delete, group delete-offsets, group import-offsets, group reset-offsets, group redrive, queue redrive",
+        "group delete, group delete-offsets, group import-offsets, group reset-offsets, group redrive, queue redrive, queue delete",
         "They skip or repeat records on purpose, and the ledger has no model of that. tests/whole/cli and tests/whole/share cover them.",
     ),
     (
