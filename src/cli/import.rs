@@ -63,14 +63,7 @@ pub(crate) fn run(Command::Kafka(options): Command, server: &Server<'_>) -> Resu
     let report = (server.import_kafka)(&request, |done, all| {
         say(&format!("{done} of {all} logs are done"));
     })?;
-    print(
-        &report,
-        if options.json {
-            OutputFormat::Json
-        } else {
-            options.output
-        },
-    )?;
+    print(&report, options.output.or_json(options.json))?;
     if !report.refused.is_empty() {
         let lines: Vec<_> = report.refused.iter().map(ToString::to_string).collect();
         bail!(

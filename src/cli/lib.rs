@@ -282,11 +282,7 @@ struct Reporting {
 
 impl Reporting {
     fn format(&self) -> OutputFormat {
-        if self.json {
-            OutputFormat::Json
-        } else {
-            self.output
-        }
+        self.output.or_json(self.json)
     }
 }
 

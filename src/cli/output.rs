@@ -27,6 +27,13 @@ pub(crate) enum OutputFormat {
     Json,
 }
 
+impl OutputFormat {
+    /// The format that `--output` and `--json` choose together.
+    pub(crate) const fn or_json(self, is_json: bool) -> Self {
+        if is_json { Self::Json } else { self }
+    }
+}
+
 /// Nobody reads our output any more. It travels as an error so that every command stops, and ends
 /// as exit code 0 without a word.
 #[derive(Debug, thiserror::Error)]

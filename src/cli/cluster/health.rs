@@ -98,11 +98,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         healthy: verdict.missing.is_empty(),
         verdict,
     };
-    let format = if options.json {
-        OutputFormat::Json
-    } else {
-        options.output
-    };
+    let format = options.output.or_json(options.json);
     print(&health, format)?;
     if format == OutputFormat::Table {
         // The verdict already says everything about a cluster that could not be asked.

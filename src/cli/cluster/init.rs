@@ -93,14 +93,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         directory.write(&layout)?;
     }
     let outcome = Outcome::new(&directory, &before, &layout, options);
-    print(
-        &outcome,
-        if options.json {
-            OutputFormat::Json
-        } else {
-            options.output
-        },
-    )?;
+    print(&outcome, options.output.or_json(options.json))?;
     for warning in &outcome.warnings {
         say(&format!("warning: {warning}"));
     }

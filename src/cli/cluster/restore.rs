@@ -93,12 +93,5 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
     let outcome = (server.restore_cluster)(&request, |done, all| {
         say(&format!("{} of {} are downloaded", bytes(done), bytes(all)));
     })?;
-    print(
-        &outcome,
-        if options.json {
-            OutputFormat::Json
-        } else {
-            options.output
-        },
-    )
+    print(&outcome, options.output.or_json(options.json))
 }

@@ -60,11 +60,7 @@ pub(super) fn run(options: &Options) -> Result<()> {
         settings: settings.collect(),
         notes,
     };
-    let format = if options.json {
-        OutputFormat::Json
-    } else {
-        options.output
-    };
+    let format = options.output.or_json(options.json);
     print(&settings, format)?;
     if format == OutputFormat::Table {
         for note in &settings.notes {

@@ -22,14 +22,7 @@ pub(crate) struct Format {
 
 impl Format {
     fn print(&self, report: &impl Report) -> Result<()> {
-        print(
-            report,
-            if self.json {
-                OutputFormat::Json
-            } else {
-                self.output
-            },
-        )
+        print(report, self.output.or_json(self.json))
     }
 }
 

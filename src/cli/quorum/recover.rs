@@ -95,10 +95,6 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
         execute()?;
         report.done = true;
     }
-    let format = if options.json {
-        OutputFormat::Json
-    } else {
-        options.output
-    };
+    let format = options.output.or_json(options.json);
     print(&report, format)
 }
