@@ -61,6 +61,14 @@ impl<'a> VisibleSegment<'a> {
             .map_or_else(|| self.first_boundary(), BatchBoundary::Indexed)
     }
 
+    /// A batch boundary before the byte `position`, or the first boundary if `position` is 0.
+    pub(crate) fn boundary_before_position(&self, position: u64) -> BatchBoundary {
+        match position.checked_sub(1) {
+            Some(before) => self.boundary_at_or_before_position(before),
+            None => self.first_boundary(),
+        }
+    }
+
     pub(crate) fn base(&self) -> Offset {
         self.segment.base()
     }

@@ -100,7 +100,7 @@ impl LogView {
         let now = segment.segment.home().monotonic_now();
         let bytes = range.bytes_to_verify();
         let trust = &segment.segment.trust;
-        let from = match now.and_then(|now| trust.recently_verified_range(now)) {
+        let mut from = match now.and_then(|now| trust.recently_verified_range(now)) {
             // Continuing the previous verification saves a sequential reader from repeating it if the index is sparse or missing.
             Some(known) if known.bytes.end == bytes.start && known.offsets.end <= offset => {
                 BatchBoundary::After(known.bytes.end, known.offsets.end)
@@ -108,6 +108,39 @@ impl LogView {
             _ if range.begins_by(offset) => segment.boundary_at_or_before_position(bytes.start),
             _ => segment.boundary_at_or_before(offset),
         };
+        let mut outcome = self.verify_from(at, segment, from, bytes.clone(), wants_copy);
+        if let (BatchBoundary::Indexed(_), Err(ScanError::Corrupt { position })) = (from, &outcome)
+            && *position == from.position()
+        {
+            // The index entry may be damaged instead of its batch (invariant S8). The batches before
+            // it tell which of the two is right.
+            from = segment.boundary_before_position(from.position());
+            outcome = self.verify_from(at, segment, from, bytes, wants_copy);
+        }
+        let (to, copy) = outcome.map_err(|source| segment.report_and_convert_error(source))?;
+        if let Some(copy) = copy {
+            range.copy = Some(Arc::new(copy));
+        }
+        if let Some(now) = now {
+            let verified = VerifiedRange {
+                bytes: from.position()..to.position(),
+                offsets: from.offset().min(base)..to.offset(),
+            };
+            trust.record_verified_range(verified, now);
+        }
+        Ok(range)
+    }
+
+    /// Verifies `segment`, which is `self.segments[at]`, from `from` to the end of `bytes`. Returns
+    /// the boundary after the verified batches, and their copy if one is wanted and fits a buffer.
+    fn verify_from(
+        &self,
+        at: usize,
+        segment: VisibleSegment<'_>,
+        from: BatchBoundary,
+        bytes: Range<u64>,
+        wants_copy: bool,
+    ) -> Result<(BatchBoundary, Option<SegmentCopy>), ScanError> {
         // The header of the following batch confirms the offsets of the last one.
         let read_end = bytes.end + HEADER_SIZE as u64;
         let shared = SegmentCopy::with_shared_buffer();
@@ -120,30 +153,17 @@ impl LogView {
         };
         let mut copy = shared.unwrap_or_default();
 
-        let fault = |source| segment.report_and_convert_error(source);
-        let file = segment.file().map_err(fault)?;
         let mut reader = VerifyingBatchReader::new(
             self.expected_segment_contents(at, segment),
-            file,
+            segment.file()?,
             from,
             capacity,
         );
         reader.batch_reader().limit_read_ahead(read_end);
         reader.batch_reader().swap_buffer(&mut copy.buffer);
-        let to = verify_batches(&mut reader, bytes).map_err(fault)?;
+        let to = verify_batches(&mut reader, bytes)?;
         copy.range = reader.batch_reader().swap_buffer(&mut copy.buffer);
-
-        if keeps_copy {
-            range.copy = Some(Arc::new(copy));
-        }
-        if let Some(now) = now {
-            let verified = VerifiedRange {
-                bytes: from.position()..to.position(),
-                offsets: from.offset().min(base)..to.offset(),
-            };
-            trust.record_verified_range(verified, now);
-        }
-        Ok(range)
+        Ok((to, keeps_copy.then_some(copy)))
     }
 }
 

@@ -575,6 +575,32 @@ fn s8_a_damaged_index_is_rebuilt_while_the_log_stays_open() {
     assert_eq!(disk.read(&path), Some(whole));
 }
 
+/// Invariant S8: an index file is checked only once, so a reader can meet an entry that was damaged
+/// later. Regression: the read failed, and the intact segment was marked for repair.
+#[test]
+fn s8_a_wrong_offset_in_an_index_that_was_already_checked_fails_no_read() {
+    let original = UndamagedLog::new(false);
+    let path = file("00000000000000000000.index");
+    let whole = original.disk.read(&path).unwrap();
+    assert!(whole.len() >= 16, "the index has too few entries");
+    // An entry has four bytes for the offset, and four for the position.
+    for at in (3..whole.len()).step_by(8) {
+        for wrong in [whole[at] - 1, whole[at] + 1] {
+            let (bench, log) = original.recover_and_open(&original.disk.fork());
+            let view = log.view();
+            assert_eq!(query_whole_log(&view).unwrap(), original.answers);
+            let index = bench.fs.open(&path, OpenMode::Existing).unwrap();
+            write_all_at(&*index, &[wrong], at as u64).unwrap();
+            for batch in &original.answers.batches {
+                view.distrust();
+                let (found, _) = read_batches(&view, batch_offset_range(batch)).unwrap();
+                assert_eq!(found.first(), Some(batch), "byte {at} is {wrong}");
+            }
+            assert!(!view.is_suspect(), "byte {at} is {wrong}");
+        }
+    }
+}
+
 #[test]
 fn removing_an_open_logs_directory_does_not_fail_the_data_directory() {
     let root = tempfile::tempdir().unwrap();
