@@ -5,7 +5,6 @@ import math
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from lab import recorded
 from lab.runner import ACCEPTED, LOGS, Item, Result, fits, in_starting_order
 
 
@@ -27,19 +26,15 @@ def note(item: Item, result: Result, is_full: bool) -> None:
 
 
 def known(items: list[Item], is_full: bool) -> dict[Item, Duration]:
-    """The durations from this checkout, or else from the repository's record, which has only the small size."""
-    rows = {} if is_full else recorded.load()
-    found = {}
-    for item in items:
-        path = file(item, is_full)
-        fields = json.loads(path.read_text()) if path.exists() else rows.get(item.name, {})
-        if "seconds" in fields:
-            found[item] = Duration(fields["seconds"], fields["cpu_seconds"])
-    return found
+    """The durations of the items that have passed in this checkout."""
+    return {item: Duration(**json.loads(path.read_text())) for item in items if (path := file(item, is_full)).exists()}
 
 
 def longest_first(items: list[Item], durations: dict[Item, Duration]) -> list[Item]:
-    """A long item that started last would finish on an idle machine. An item without a duration may be long."""
+    """A long item that started last would finish on an idle machine.
+
+    Items without a duration may be long, so they come first, in their given order.
+    """
     return sorted(items, key=lambda item: durations[item].seconds if item in durations else math.inf, reverse=True)
 
 

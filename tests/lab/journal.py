@@ -9,7 +9,7 @@ from dataclasses import asdict
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from lab import ROOT, cases, recorded
+from lab import ROOT, cases
 from lab.binaries import binary, fault_binary, named
 from lab.proof import check, output
 from lab.runner import ACCEPTED, LOGS, Item, Result
@@ -21,9 +21,9 @@ GIVEN_BINARY = named("OTTLA_BIN")
 
 @functools.cache
 def repository() -> list[str]:
-    """The files that git tracks or would add. The record of the results is not an input of any."""
+    """The files that git tracks or would add."""
     names = output("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", cwd=ROOT).split("\0")
-    return sorted(name for name in set(names) if (ROOT / name).is_file() and ROOT / name != recorded.FILE)
+    return sorted(name for name in set(names) if (ROOT / name).is_file())
 
 
 @functools.cache
@@ -87,26 +87,17 @@ class Journal:
             # The proofs must test the binaries that the keys describe, and must not build newer ones.
             os.environ.update(OTTLA_BIN=binary(), OTTLA_FAULT_BIN=fault_binary())
         self.keys = {item: key(item, is_full) for item in items}
-        self.recorded = recorded.load()
 
     def file(self, item: Item) -> Path:
         return LOGS / f"{item.name}.json"
 
-    def last(self, item: Item) -> Result | None:
-        """The result of the last run in this checkout, if that had the present inputs."""
+    def kept(self, item: Item) -> Result | None:
+        """The result of the last run in this checkout, if that had the present inputs and spares the item another run."""
         try:
             fields = json.loads(self.file(item).read_text())
         except (FileNotFoundError, json.JSONDecodeError):
             return None
-        return Result(**fields) if fields.pop("key") == self.keys[item] else None
-
-    def kept(self, item: Item) -> Result | None:
-        """The result that spares the item another run. A failure in this checkout overrides a recorded pass."""
-        if result := self.last(item):
-            return result if result.verdict in ACCEPTED else None
-        if self.recorded.get(item.name, {}).get("passed") == self.keys[item]:
-            return Result(item.name, "passed", summary=f"{recorded.FILE.name} has a pass with the same inputs")
-        return None
+        return Result(**fields) if fields.pop("key") == self.keys[item] and fields["verdict"] in ACCEPTED else None
 
     def add(self, item: Item, result: Result) -> None:
         self.file(item).parent.mkdir(parents=True, exist_ok=True)

@@ -5,7 +5,7 @@ import unittest
 from pathlib import Path
 
 from lab import ROOT, cases
-from lab.durations import Duration, estimate
+from lab.durations import Duration, estimate, longest_first
 from lab.journal import declared_inputs, matching
 from lab.runner import Item, catalogue
 
@@ -46,6 +46,12 @@ class Estimates(unittest.TestCase):
 
     def test_the_longest_item_starts_first(self) -> None:
         self.assertEqual(estimate(items("ordinary", 10, 10, 20), jobs=2), 20)
+
+    def test_items_without_a_duration_start_first_in_their_given_order(self) -> None:
+        durations = items("ordinary", 10, 20, 30, 40)
+        first, second, third, fourth = given = list(durations)
+        self.assertEqual(longest_first(given, {}), given)
+        self.assertEqual(longest_first(given, {item: durations[item] for item in (first, third)}), [second, fourth, third, first])
 
     def test_light_items_fill_the_places_beside_the_ordinary_ones(self) -> None:
         self.assertEqual(estimate(items("ordinary", 10, 10) | items("light", 10, 10, 10, 10), jobs=2), 10)
