@@ -1,8 +1,8 @@
 //! Mirrors: copies of another cluster's topics that keep every offset (decision 0037).
 //!
-//! - The state of a mirror is in the metadata. This module keeps only what it can learn again.
-//! - The local leader of each partition copies its records (`copier`). One broker copies everything else (`sync`), and the broker
-//!   that receives an operator's order carries it out (`orders`).
+//! - A mirror's state is stored in the metadata. This module holds only state that it can rebuild.
+//! - The local leader of each partition copies its records (`copier`). One broker copies everything
+//!   else (`sync`). An operator's command is executed by the broker that receives it (`orders`).
 //! - A `standby` is a mirror that copies a whole cluster exactly. `site` is the other end: this cluster as a source.
 //! - All of it runs on one thread, which starts with the first mirror or request.
 
@@ -85,14 +85,15 @@ pub(crate) use status::BrokerReport;
 pub(crate) type Reports = ArcSwap<Vec<BrokerReport>>;
 
 const REPORT_EVERY: Duration = Duration::from_secs(2);
-/// Changes of the metadata that come within this time are taken in together.
+/// Metadata changes that arrive within this time are processed together.
 const CHANGES_WITHIN: Duration = Duration::from_millis(50);
-/// Requests that wait for the thread. Each connection has one request under way at most.
+/// The maximum number of requests queued for the thread. Each connection has at most one request in
+/// flight.
 const CALLS_MAX: usize = 64;
-/// The most characters of a reason, so that it fits a string of the protocol.
+/// The maximum length of an error message in characters, so that it fits in a protocol string.
 const REASON_LENGTH_MAX: usize = 8000;
 
-/// `Client::inventory` recognises this answer by the word "scope".
+/// `Client::inventory` recognises this error message by the word "scope".
 const UNKNOWN_SCOPE: &str =
     "the request has an unknown scope: use the same release of `ottla` as the brokers";
 
@@ -137,7 +138,7 @@ impl Mirrors {
         }
     }
 
-    /// Runs until it is dropped; inside a `LocalSet`.
+    /// Runs until the future is dropped. Must be called inside a `LocalSet`.
     pub(crate) async fn run(mut self) {
         let mut applied = self.local.broker.applied.subscribe();
         let mut file = FindingsFile::load(&self.local.broker, late_writes::FILE).await;
@@ -192,7 +193,7 @@ struct Agent {
     local: Local,
     running: RefCell<BTreeMap<Arc<str>, Running>>,
     orphaned: RefCell<BTreeMap<Arc<str>, Orphaned>>,
-    /// The version of the metadata that the replicas had when `running` last followed it.
+    /// The metadata version that the replicas had applied when `running` was last updated.
     followed: Cell<ImageVersion>,
     /// Notified when this broker is asked about its mirrors, so that its list of problems does not lag behind `mirror status`.
     described: Notify,
@@ -207,16 +208,16 @@ struct Running {
     is_halted: bool,
     copier: Rc<Copier>,
     copying: JoinSet<()>,
-    /// Only one broker has this.
+    /// Set only on the broker that runs the mirror's sync.
     syncing: Option<(Rc<RefCell<Findings>>, JoinSet<()>)>,
 }
 
 /// This broker's work for the restored copies of one deleted mirror.
 #[derive(Default)]
 struct Orphaned {
-    /// Its lanes copy nothing. They only report where their logs end.
+    /// This copier's lanes copy nothing. They only report their log end offsets.
     copier: Rc<Copier>,
-    /// Only one broker has this.
+    /// Set only on the one broker that promotes the copies.
     promoting: Option<JoinSet<()>>,
 }
 
@@ -237,7 +238,7 @@ impl Agent {
         }
     }
 
-    /// Starts and stops tasks as the metadata say.
+    /// Starts and stops tasks to match the current metadata.
     fn follow(&self) {
         let applied = *self.local.broker.applied.borrow();
         if self.followed.replace(applied) == applied {
@@ -260,7 +261,8 @@ impl Agent {
             let mut findings = Findings::default();
             let has_changed =
                 running.is_standby != is_standby || !runs_alike(&running.mirror, mirror);
-            // Once an operator has decided, the status must not go on showing the last sync's problem.
+            // Restart the sync once an operator has resolved a halt, so that the status no longer
+            // shows the last sync's problem.
             let is_halted = history::standing(&image, name).is_contradicted
                 || contradiction::halt(&image, name).is_some();
             let is_released = std::mem::replace(&mut running.is_halted, is_halted) && !is_halted;
@@ -273,7 +275,8 @@ impl Agent {
                         .clone()
                         .run(self.local.broker.clone(), mirror.clone()),
                 );
-                // After any other change, `status --wait` has to wait for a sync with the new options.
+                // Keep the last sync's result only if the mirror is paused. After any other change,
+                // `status --wait` has to wait for a sync with the new options.
                 let before = running
                     .syncing
                     .take()
@@ -337,7 +340,7 @@ impl Agent {
         reports
     }
 
-    /// An order is carried out to its end even if its client has gone.
+    /// Answers a request. An order runs to completion even if its client has disconnected.
     async fn answer(self: Rc<Self>, call: Call) {
         let answer = self.json_for(call.asked).await;
         let reason = |error| {

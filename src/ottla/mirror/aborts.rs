@@ -19,12 +19,14 @@ use crate::wire::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
 
-/// This allows for the default of `transaction.max.timeout.ms`, and for the difference between two clusters' clocks.
+/// The assumed maximum duration of a transaction. It covers the default
+/// `transaction.max.timeout.ms` plus the clock skew between two clusters.
 const TRANSACTIONS_LAST: Duration = Duration::from_mins(20);
 
-/// The producers whose transactions a promotion at `endings` may split. A transaction that has ended in one partition may be missing
-/// from another one altogether, unless it ended before `complete_at`. A marker does not say to which transaction it belongs, so no
-/// outcome is derived from other partitions.
+/// Returns the producers whose transactions a promotion at `endings` may split. A transaction that
+/// has ended in one partition may be missing entirely from another, unless it ended before
+/// `complete_at`. A marker does not identify its transaction, so the mirror never infers an outcome
+/// from other partitions.
 pub(super) fn split_transactions(
     image: &MetadataImage,
     gathered: &Gathered,
@@ -161,7 +163,7 @@ async fn abort(
                     .map(|it| it.error_code)
                 {
                     Some(ErrorCode::None) => Ok(()),
-                    // The leader has not heard of the promotion yet.
+                    // The leader has not applied the promotion yet.
                     Some(ErrorCode::PolicyViolation) | None => {
                         Err(refused(ErrorCode::NotLeaderOrFollower))
                     }

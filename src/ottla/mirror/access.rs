@@ -14,7 +14,7 @@ use crate::metadata::{MetadataImage, is_internal};
 
 pub(super) type Quota = (QuotaEntity, QuotaKey, QuotaValue);
 
-/// What the source has. `None` leaves the copies as they are.
+/// The source's ACLs and quotas. If a field is `None`, the local copies stay unchanged.
 #[derive(Default)]
 pub(super) struct Access {
     pub(super) acls: Option<Vec<Acl>>,
@@ -22,7 +22,7 @@ pub(super) struct Access {
     pub(super) unknown_quotas: Vec<String>,
 }
 
-/// What the choice depends on besides the source.
+/// The local state that determines which ACLs and quotas are copied.
 pub(super) struct Here<'a> {
     pub(super) image: &'a MetadataImage,
     pub(super) selection: &'a Selection,
@@ -33,7 +33,7 @@ pub(super) struct Here<'a> {
 }
 
 impl Access {
-    /// Updates the lists in `mirror` and `history`.
+    /// Updates the lists of ACLs and quotas in `mirror` and `history` to match the source.
     pub(super) fn copy_into(
         &self,
         mirror: &mut Mirror,
@@ -75,8 +75,8 @@ impl Access {
         }
     }
 
-    /// In a reversal, gives the mirror this cluster's ACLs and quotas that the source has too, or is known to have removed. The next
-    /// sync then treats them as copies.
+    /// In a reversal, makes the mirror the owner of each local ACL and quota that the source also
+    /// has, or is known to have removed. The next sync then treats them as copies.
     pub(super) fn adopt(
         &self,
         mirror: &mut Mirror,

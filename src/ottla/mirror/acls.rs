@@ -2,8 +2,10 @@
 //!
 //! X5: a mirror grants nothing on a topic that is local or left out, and every Allow that it copies comes with the Denies that limit it.
 //!
-//! - `copies` judges each ACL of the source, and `remains` each ACL of the mirror that is no longer among the copies.
-//! - A mirror removes only the ACLs that it owns. It owns what it has created, and after a reversal also what both clusters have.
+//! - `copies` judges each ACL of the source. `remains` judges each ACL that the mirror owns but no
+//!   longer copies.
+//! - A mirror removes only the ACLs that it owns. It owns those that it has created, and after a
+//!   reversal also those that both clusters have.
 
 mod copies;
 mod patterns;
@@ -23,13 +25,13 @@ use crate::metadata::mirror::MirrorHistory;
 
 pub(super) type Names<'a> = BTreeSet<&'a str>;
 
-/// What a mirror may decide about in this cluster.
+/// The scope of a mirror in this cluster: the topics and ACLs that its decisions depend on.
 pub(super) struct Reach<'a> {
     pub(super) selection: &'a Selection,
     /// The topics that follow the source, or are about to.
     pub(super) followed: &'a Names<'a>,
     pub(super) promoted: &'a Names<'a>,
-    /// All other topics of this cluster's users.
+    /// All other non-internal topics of this cluster.
     pub(super) local: Names<'a>,
     pub(super) existing: &'a AclsImage,
     /// The ACLs that the mirror has so far, sorted.
@@ -38,7 +40,7 @@ pub(super) struct Reach<'a> {
     pub(super) is_creation: bool,
 }
 
-/// The new lists of the mirror and of its history, and what an operator should know about them.
+/// The new ACL lists for the mirror and its history, and the messages for the operator.
 #[derive(Default)]
 pub(super) struct Choice {
     pub(super) owned: BTreeSet<Acl>,
@@ -50,7 +52,7 @@ pub(super) struct Choice {
     pub(super) differences: Vec<String>,
 }
 
-/// Some ACLs that should apply here, with the notes about their choice.
+/// A set of ACLs that should apply here, with notes that explain the choice.
 #[derive(Default)]
 struct Chosen {
     acls: BTreeSet<Acl>,
@@ -58,7 +60,7 @@ struct Chosen {
 }
 
 impl Reach<'_> {
-    /// Decides one sync.
+    /// Chooses the ACLs for one sync.
     pub(super) fn choose(&self, source: &BTreeSet<&Acl>) -> Choice {
         let copies = self.copies(source);
         let remains = self.remains(source, &copies.acls);
@@ -100,7 +102,7 @@ impl Reach<'_> {
             let evidence = if was_at_source(acl) {
                 vec![acl.clone()]
             } else if acl.permission == Permission::Allow {
-                // The source's mirror may have narrowed it.
+                // The source's mirror may have narrowed this Allow to literal ACLs.
                 literals(acl, self.followed).filter(was_at_source).collect()
             } else {
                 // Splitting a Deny would lift it from the topics that do not exist yet.
@@ -120,10 +122,10 @@ impl Reach<'_> {
         choice
     }
 
-    /// The ACLs that should apply here because of the source's.
+    /// Returns the copies of the source's ACLs that should apply here.
     fn copies(&self, source: &BTreeSet<&Acl>) -> Chosen {
         let mut chosen = Chosen::default();
-        // What a Deny has to cover depends on the Allows, so those come first.
+        // Process the Allows first, because they determine the topics that a Deny must cover.
         for permission in [Permission::Allow, Permission::Deny] {
             let allows: Vec<_> = chosen.acls.iter().cloned().collect();
             for acl in source.iter().filter(|it| it.permission == permission) {
@@ -143,7 +145,8 @@ impl Reach<'_> {
         chosen
     }
 
-    /// What stays of the mirror's ACLs that are not among the `copies`.
+    /// Returns the ACLs, or parts of ACLs, that the mirror keeps although they are not among the
+    /// `copies`.
     fn remains(&self, source: &BTreeSet<&Acl>, copies: &BTreeSet<Acl>) -> Chosen {
         let mut chosen = Chosen::default();
         let removal = Removal::new(self, source);
@@ -170,14 +173,17 @@ impl Reach<'_> {
         })
     }
 
-    /// A reversed mirror takes over an ACL of the source when it first finds it here too, because reversals below feature level 16 may
-    /// have taken over nothing. An ACL that both had earlier and that the mirror does not own was released with `ottla acl add`.
+    /// Whether a reversed mirror takes over this ACL of the source. It does so the first time that
+    /// it finds the ACL in both clusters, because a reversal below feature level 16 may not have
+    /// taken over any ACLs. If both clusters had the ACL earlier and the mirror does not own it, an
+    /// operator has made it local with `ottla acl add`.
     fn takes_over(&self, acl: &Acl) -> bool {
         let is_newly_shared = self.is_local(acl) && !self.was_shared(acl);
         self.history.is_reversal && is_newly_shared && self.concerns(acl)
     }
 
-    /// What the history records as shared. If one of these is missing later, a reversal takes that for an operator's removal.
+    /// Returns the ACLs that the history records as shared. If one of them is missing later, a
+    /// reversal assumes that an operator has removed it.
     fn shared(&self, copies: &BTreeSet<Acl>, kept: &BTreeSet<&Acl>) -> BTreeSet<Acl> {
         let mut shared = copies.clone();
         // A promoted topic's ACLs no longer follow the source, but a reversal has to know them.
@@ -192,7 +198,7 @@ impl Reach<'_> {
         shared
     }
 
-    /// Names an Allow that the source lacks and that the mirror may not remove.
+    /// Reports an Allow that the source lacks and that the mirror may not remove.
     fn report_local_right(&self, acl: &Acl, choice: &mut Choice) {
         if self.history.is_reversal && self.concerns(acl) {
             choice.differences.push(format!(
@@ -211,7 +217,7 @@ impl Reach<'_> {
         self.existing.contains(acl) && self.owned.binary_search(acl).is_ok()
     }
 
-    /// Whether an ACL exists here without being the mirror's.
+    /// Whether the ACL exists here and the mirror does not own it.
     fn is_local(&self, acl: &Acl) -> bool {
         self.existing.contains(acl) && self.owned.binary_search(acl).is_err()
     }

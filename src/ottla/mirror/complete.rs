@@ -17,9 +17,9 @@ use crate::telemetry::listing::listed;
 /// Everything that a copy lacks.
 #[derive(Default)]
 pub(super) struct Gaps {
-    /// These need an operator, or a long time.
+    /// Gaps that need an operator's action, or take a long time to close.
     pub(super) lasting: Vec<String>,
-    /// The mirror closes these by itself.
+    /// Gaps that the mirror closes by itself.
     pub(super) passing: Vec<String>,
 }
 
@@ -108,7 +108,8 @@ impl Gaps {
     }
 }
 
-/// The differences that keep a copy from being complete. Only a standby promises more than the selected topics and their readers.
+/// The differences that make a copy incomplete. For a standby, every difference counts. An ordinary
+/// mirror promises only the selected topics and their consumers, so only hidden topics count.
 pub(super) fn uncopied(sync: &SyncStatus, is_standby: bool) -> Vec<String> {
     if is_standby {
         return sync.differences.clone();

@@ -1,7 +1,8 @@
-//! The stops that mean that the source contradicts the copy. Pure.
+//! The reasons for stopping a partition that mean that the source contradicts the copy. Pure.
 //!
-//! X4: such a source may have lost more than records, so nothing follows it until an operator has decided. The metadata store only the
-//! text of a stop, so the opening words of each text are part of the stored format and must never change.
+//! X4: such a source may have lost more than records, so the mirror copies nothing from it until an
+//! operator has decided. The metadata store only the text of a stop reason, so the opening words of
+//! each text are part of the stored format and must never change.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::mirror::Stop;
 use crate::telemetry::listing::listed;
 
-/// The whole reason of [`Contradiction::NewSource`].
+/// The complete stop reason for [`Contradiction::NewSource`].
 pub(super) const NEW_SOURCE: &str = "the source was recovered, restored or created anew, so the \
     mirror has stopped: keep this copy with `ottla mirror promote --force`, or follow the source \
     with `ottla mirror resume --accept-source`";
@@ -48,12 +49,12 @@ impl Contradiction {
         }
     }
 
-    /// The reason of a stop. The `details` continue its first clause.
+    /// Builds the stop reason. `details` is appended to its opening words.
     pub(super) fn reason(self, details: &str, is_standby: bool) -> String {
         format!("{}{details}: {}", self.opening(), ways_out(is_standby))
     }
 
-    /// Recognises the reason of a stop, also if an earlier release has stored it.
+    /// Parses a stop reason, including one that an earlier release has stored.
     pub(super) fn of(reason: &str) -> Option<Self> {
         Self::ALL
             .into_iter()
@@ -61,7 +62,7 @@ impl Contradiction {
     }
 }
 
-/// A standby cannot promote a single topic.
+/// The advice for the operator. It differs for a standby, which cannot promote a single topic.
 pub(super) const fn ways_out(is_standby: bool) -> &'static str {
     if is_standby {
         STANDBY_WAYS_OUT
@@ -70,7 +71,8 @@ pub(super) const fn ways_out(is_standby: bool) -> &'static str {
     }
 }
 
-/// Why nothing may follow the mirror's source, if a stop of an unpromoted topic says so.
+/// Returns the reason to halt the whole mirror, if an unpromoted topic has stopped because of a
+/// contradiction.
 pub(super) fn halt(image: &MetadataImage, mirror: &str) -> Option<String> {
     let mut stops = Vec::new();
     for (name, (_, state)) in topics_of(image, mirror) {

@@ -32,9 +32,11 @@ use crate::replica::{Replica, ReplicaKey};
 use crate::throttle::Throttle;
 use crate::wire::error_code::ErrorCode;
 
-/// The shortest and the longest time between two looks at the source's metadata while a partition is not being fetched.
+/// The minimum and maximum delay between two requests for the source's metadata while a partition
+/// is not being fetched.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
-/// How often the routes are checked otherwise. A leader that is cut off from its controller reports no error.
+/// How often the routes are checked while all partitions are being fetched. The check is needed
+/// because a source leader that is cut off from its controller reports no error.
 const CHECK_EVERY: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
@@ -215,7 +217,7 @@ impl Router {
             }
         }
         self.feeds.retain(|address, _| used.contains(address));
-        // No fetch tells the lag of a paused partition.
+        // A paused partition is not fetched, so ask for its offsets to measure its lag.
         let at = clock::wall();
         let names: Vec<_> = resting.iter().map(|it| it.name()).collect();
         let (ends, _) = source.offsets(&names, At::Latest).await;
@@ -229,7 +231,7 @@ impl Router {
         Ok(())
     }
 
-    /// Gives a lane to the feed of its leader, and returns that leader's address.
+    /// Assigns a lane to the feed for its leader at the source, and returns that leader's address.
     fn route<'m>(
         &mut self,
         source: &Source,
@@ -242,7 +244,8 @@ impl Router {
         }
         let (feed, _) = self.feeds.entry(address.clone()).or_insert_with(|| {
             let feed = Rc::new(Feed::new());
-            // A fetch that waits would hold up the other requests on a shared connection.
+            // Use a dedicated connection, because a waiting fetch would block the other requests on
+            // a shared one.
             let link = source.client.own_link(address.clone());
             let work = feed::run(
                 self.copier.clone(),

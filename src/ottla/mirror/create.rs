@@ -1,4 +1,5 @@
-//! Creates a mirror with its first topics. Everything that the mirror will ask of the source is tried before anything is stored.
+//! Creates a mirror with its first topics. Before it stores anything, it tries every kind of
+//! request that the mirror will send to the source.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::mirror::{Receipt, SyncStatus, TopicReceipt};
@@ -42,7 +43,7 @@ pub(super) struct Wish {
     pub(super) dry_run: bool,
 }
 
-/// A mirror that has not met its source yet.
+/// Returns a mirror that has not contacted its source yet.
 pub(super) const fn new_mirror(
     options: MirrorOptions,
     secret: SourceSecret,
@@ -63,7 +64,7 @@ pub(super) const fn new_mirror(
     }
 }
 
-/// A new mirror, and what it has read from its source.
+/// A new mirror, with the state that it has read from its source.
 struct Creation<'a> {
     sync: Syncer<'a>,
     mirror: Mirror,
@@ -150,7 +151,8 @@ pub(super) async fn create(
             direction == Direction::ReverseLater,
         )
         .await?;
-        // A standby keeps no offset of its own, so it has none to yield or to carry over.
+        // A standby keeps no offsets of its own, so it reads no groups for `yield_to` and
+        // `carry_over`.
         own_groups = Some(Groups::read_local(&mut local.client(), &|_| !is_standby).await?);
         schemas::note_reversal(&mut sync, &metadata).await;
     }
@@ -197,7 +199,8 @@ pub(super) async fn create(
     Ok(outcome)
 }
 
-/// Learns which cluster the source is, and checks that this one may follow it. Returns the source's topics.
+/// Identifies the source cluster, and checks that this cluster may follow it. Returns the source's
+/// topics.
 async fn meet(sync: &mut Syncer<'_>, mirror: &mut Mirror, is_standby: bool) -> Result<Metadata> {
     let identified = sync.source.client.identified_metadata(Topics::All).await;
     let (cluster_id, mut metadata) = identified.map_err(explained)?;
@@ -307,13 +310,14 @@ impl Creation<'_> {
         Ok(change)
     }
 
-    /// Fails if an existing mirror stands in the way.
+    /// Fails if an existing mirror conflicts with the new one.
     fn check_others(&self, image: &MetadataImage) -> Result<()> {
         let Syncer {
             name, is_standby, ..
         } = self.sync;
         let old = replaced(image, name, self.is_reversal || is_standby)?;
-        // A standby may have a source that was built anew.
+        // A standby may replace a mirror of another cluster id, because its source may have been
+        // rebuilt.
         ensure!(
             is_standby || old.is_none_or(|it| it.source_cluster == self.mirror.source_cluster),
             "the promoted mirror {name} has another source: delete it, or choose another name"
@@ -337,7 +341,9 @@ impl Creation<'_> {
         }
     }
 
-    /// Lets the reversal of an ordinary mirror take over the shared rights and group settings. Returns what it then changes in them.
+    /// For the reversal of an ordinary mirror, takes over the ACLs, quotas and group settings that
+    /// both clusters share. Returns a description of the changes that the mirror will then make to
+    /// them.
     fn adopt(
         &self,
         access: &Access,
@@ -349,7 +355,8 @@ impl Creation<'_> {
         let name = self.sync.name;
         let here = self.here(image);
         access.adopt(mirror, history, &here, &self.plan.since, &mut status.notes);
-        // A mirror removes only what it owns, so the rights change in a second step.
+        // A mirror removes only the ACLs and quotas that it owns, so it changes them in a second
+        // step, after it has taken them over.
         let mut between = image.clone();
         between.apply_records(&[Record::of_mirror(name, mirror)])?;
         let mut after = mirror.clone();
@@ -443,7 +450,8 @@ pub(super) fn check_named(names: &[String], source: &Metadata) -> Result<()> {
     Ok(())
 }
 
-/// The id alone does not tell, because people copy `CLUSTER_ID` from one configuration to the next.
+/// Whether the source is this cluster. Equal cluster ids do not prove that, because operators copy
+/// `CLUSTER_ID` from one configuration to the next.
 fn is_this_cluster(local: &Local, cluster_id: &str, source: &Metadata) -> bool {
     let image = local.image();
     let mut endpoints = image.brokers().iter().flat_map(|broker| &broker.endpoints);

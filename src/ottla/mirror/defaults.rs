@@ -1,13 +1,14 @@
 //! Compares the cluster-wide defaults of a standby with those of its source. Pure.
 //!
-//! The copied topics have overrides where that matters, but whatever is created after a switch gets the standby's own defaults.
+//! Copied topics get overrides where a different default matters, but anything that is created
+//! after a switch gets the standby's own defaults.
 
 use crate::config::{
     DELETED_TOPIC_RETENTION, Layers, StaticConfig, broker_keys, group_keys, topic_keys,
 };
 use crate::metadata::Overrides;
 
-/// The defaults that are not those of a topic setting.
+/// The compared broker settings that are not defaults of topic settings.
 fn other_keys() -> impl Iterator<Item = &'static str> {
     let of_groups = group_keys::GROUP_KEYS.iter().map(|it| it.broker);
     of_groups.filter(|it| !it.is_empty()).chain([
@@ -25,7 +26,8 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
     synonyms.map(|it| it.broker).chain(other_keys())
 }
 
-/// Each default under its main name, so that `log.retention.hours` counts as `log.retention.ms`. `given` wins over `layers`.
+/// Returns each default under its main name, so that `log.retention.hours` counts as
+/// `log.retention.ms`. `given` takes precedence over `layers`.
 fn values(given: &Overrides, layers: &Layers<'_>) -> Vec<(&'static str, Option<String>)> {
     let of_topics = topic_keys::TOPIC_KEYS.iter().filter_map(|key| {
         let name = key.synonyms.first()?.broker;
@@ -40,7 +42,8 @@ fn values(given: &Overrides, layers: &Layers<'_>) -> Vec<(&'static str, Option<S
     of_topics.chain(others).collect()
 }
 
-/// A sentence for each default that differs. `there` has the values that were given at the source.
+/// Returns a message for each default that differs. `there` has the values that are set explicitly
+/// at the source.
 pub(super) fn differences(here: &Layers<'_>, there: &Overrides) -> Vec<String> {
     let differing = values(&Overrides::new(), here)
         .into_iter()
@@ -58,7 +61,9 @@ pub(super) fn differences(here: &Layers<'_>, there: &Overrides) -> Vec<String> {
         .collect()
 }
 
-/// After a switch, the source may be the cluster with the unwanted value. Both ways are therefore named, unless one shortens a retention.
+/// Returns advice on how to make a default equal. After a switch, the source may be the cluster
+/// with the unwanted value, so the advice names both clusters, unless one of the two changes would
+/// shorten a retention.
 fn cure(key: &str, here: Option<&str>, there: Option<&str>) -> String {
     let at_standby = format!("{} here", way_to_set(key, there));
     let at_source = format!("{} at the source", way_to_set(key, here));

@@ -1,4 +1,5 @@
-//! Names what differs between the clusters although the mirror works as it should, so that no switch hides it.
+//! Reports the differences between the clusters that remain even when the mirror works correctly,
+//! so that a switch does not hide them.
 
 use anyhow::Result;
 use ottla_platform::collect::CollectTree as _;
@@ -49,7 +50,8 @@ impl Syncer<'_> {
         self.compare_users().await
     }
 
-    /// These are notes, because a standby may be meant to have other defaults, and the copy is exact either way.
+    /// Reports differing defaults only as notes, because a standby's defaults may differ on
+    /// purpose, and the copy is exact either way.
     async fn compare_defaults(&mut self) {
         let image = self.local.image();
         let notes = match self.source.broker_settings(defaults::keys()).await {
@@ -119,7 +121,8 @@ impl Syncer<'_> {
         self.remember_passwords(&compared.pairs).await
     }
 
-    /// A reversal goes on with what the promoted mirror knew, so that a switch does not make two different passwords look equal.
+    /// Initialises the password fingerprints of a new mirror. A reversal starts with those of the
+    /// promoted mirror, so that a switch does not make two different passwords look equal.
     pub(super) fn begin_with_passwords(&mut self, is_reversal: bool) {
         let image = self.local.image();
         let own_id = self.local.broker.cluster_id(&image);
@@ -144,7 +147,8 @@ impl Syncer<'_> {
     }
 
     async fn remember_passwords(&self, pairs: &[PasswordPair]) -> Result<()> {
-        // A new mirror names the differences before it is stored.
+        // A new mirror reports its differences before it is stored, so it has no standing to edit
+        // yet.
         if self.first_passwords.is_some() {
             return Ok(());
         }

@@ -1,9 +1,11 @@
 //! Fetches the records of one mirror from one broker of the source, as a consumer with a fetch session.
 //!
-//! - A round costs what has changed: an idle partition stays in the session, and is not looked at.
-//! - Every fetch names the source's leader epoch and the last epoch of the local log. So only the leader answers, and it tells if
-//!   the two logs have diverged.
-//! - After each new connection, a lane believes nothing that the source sends until the last batches have been compared too.
+//! - The cost of a round depends only on the partitions that have changed. An idle partition stays
+//!   in the session and is not visited.
+//! - Every fetch includes the source's leader epoch and the last epoch of the local log. Therefore
+//!   only the leader answers, and it reports whether the two logs have diverged.
+//! - After each new connection, a lane ignores the source's records and offsets until the last
+//!   batches of the two logs have been compared too.
 
 mod compare;
 
@@ -46,19 +48,21 @@ use crate::wire::messages::fetch::{
 const WAIT_MIN: Duration = Duration::from_millis(1);
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(500);
 const NOT_READY_PAUSE: Duration = Duration::from_millis(10);
-/// The time that a full response gets on a slow link, besides the usual timeout.
+/// The time allowed for transferring a full response over a slow link, in addition to the usual
+/// timeout.
 pub(super) const TRANSFER_WITHIN: Duration = Duration::from_secs(20);
 
-/// What a feed's task shares with its lanes.
+/// The state that a feed's task shares with its lanes.
 pub(super) struct Feed {
-    /// The partitions whose place in the session may have to change.
+    /// The partitions whose entry in the fetch session may need an update.
     changed: RefCell<BTreeSet<ReplicaKey>>,
     wake: Notify,
-    /// When the last fetch was sent whose whole answer has been taken in.
+    /// The send time of the last fetch whose response has been processed completely.
     pub(super) answered_at: Cell<WallMillis>,
-    /// The same for the last answer that was nearly empty, so that no partition was left out for lack of room.
+    /// Like `answered_at`, but for the last response that was nearly empty, so that it cannot have
+    /// omitted a partition for lack of room.
     pub(super) had_room_at: Cell<WallMillis>,
-    /// Until when a throttle, a quota or a full answer has last held partitions back.
+    /// The latest time until which a throttle, a quota or a full response has delayed partitions.
     pub(super) busy_until: Cell<WallMillis>,
 }
 
@@ -116,7 +120,8 @@ pub(super) async fn run(
     }
 }
 
-/// What the source calls the local topics. Up to version 12, fetches name topics, and later ones use their ids.
+/// Maps between the local topics and the source's names and ids. Fetch requests identify topics by
+/// name up to version 12, and by id in later versions.
 #[derive(Default)]
 struct Names {
     of_local: BTreeMap<TopicId, (Arc<str>, Uuid)>,
@@ -140,7 +145,7 @@ struct Task {
 }
 
 impl Task {
-    /// The lane of a partition that this feed is to fetch.
+    /// Returns the partition's lane and route, if the partition is routed to this feed.
     fn own(&self, key: ReplicaKey) -> Option<(Rc<Lane>, Route)> {
         let lane = self.copier.lane(key)?;
         let route = lane.route().filter(|it| Rc::ptr_eq(&it.feed, &self.feed))?;
@@ -192,7 +197,8 @@ impl Task {
         Ok(())
     }
 
-    /// A link reconnects without an error if its connection has closed between two requests, and the source may have restarted since.
+    /// Makes the lanes compare their logs again if the connection has closed between two requests.
+    /// The link would reconnect without an error, although the source may have restarted.
     async fn notice_closed_link(&mut self) {
         if !self.was_connected || self.link.is_connected().await {
             return;
@@ -205,7 +211,8 @@ impl Task {
         }
     }
 
-    /// Does what a partition needs before its next fetch, and returns from where to fetch it.
+    /// Performs any step that the partition needs before its next fetch. Returns the position to
+    /// fetch from, or `None` if the partition cannot be fetched now.
     async fn prepare(&mut self, key: ReplicaKey) -> Option<Position> {
         let Some((lane, route)) = self.own(key) else {
             self.copier.unrouted.notify_one();
@@ -243,13 +250,14 @@ impl Task {
             if has_no_batch && !lane.is_halted() {
                 lane.agree();
             } else {
-                // The source would hold a fetch for which it has no records.
+                // Keep the fetch's wait short, because the source holds a fetch for which it has no
+                // records.
                 self.feed.look_again(key);
             }
         }
         let source_start = lane.state().progress.source_start;
         if source_start > log.start {
-            // The log start follows once the high watermark has passed it.
+            // The local log start follows the source's only as far as the local high watermark.
             lane.record_start(&log, source_start.min(log.high_watermark));
             self.feed.look_again(key);
         }
@@ -264,7 +272,8 @@ impl Task {
             .insert(name.clone(), key.topic)
             .is_some_and(|before| before != key.topic)
         {
-            // The local topic was deleted and is copied again. The source would forget the new partition together with the old one.
+            // The local topic was deleted and is being copied again. Start a new session, because
+            // removing the old partition from this one would also remove the new partition.
             self.session.reset();
         }
         if lane.stage() != Stage::Watched {
@@ -340,7 +349,7 @@ impl Task {
                 }
             }
         }
-        // A source that enforces a quota answers with nothing, whatever it has.
+        // A source that is enforcing a quota returns an empty response, even if it has records.
         let throttle = Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0));
         for key in silent {
             let Some((lane, _)) = self.own(key) else {
@@ -354,7 +363,8 @@ impl Task {
             } else if lane.state().progress.source_end().is_some() {
                 lane.set_watched(true);
             } else {
-                // The session has told the offsets in an answer that was of no use, and only a new one repeats them.
+                // The source sent its offsets in a response that the lane could not use, and
+                // repeats them only in a new session.
                 self.session.reset();
                 pause = pause.max(NOT_READY_PAUSE);
             }
@@ -380,7 +390,8 @@ impl Task {
         Ok(())
     }
 
-    /// Lets the next fetch name the partitions that are behind and got nothing, because the session keeps their old limits otherwise.
+    /// Makes the next fetch list the partitions that are behind but received no records. Otherwise
+    /// the session would keep their old size limits.
     fn repeat_starved(&mut self, fed: &BTreeSet<ReplicaKey>, size: usize) {
         let starved: Vec<_> = self
             .behind
@@ -412,7 +423,8 @@ impl Task {
         Ok(())
     }
 
-    /// Takes in the answer for one partition. Returns how long the disk asks the next write to wait.
+    /// Processes the response for one partition. Returns how long to pause before the next write to
+    /// the disk.
     async fn hear(
         &mut self,
         key: ReplicaKey,
@@ -422,7 +434,8 @@ impl Task {
     ) -> Option<Duration> {
         let ((lane, route), asked) = self.own(key).zip(self.session.asked(key))?;
         let Some((led, log)) = lane.led().filter(|(_, log)| log.end == asked.offset) else {
-            // The session would not repeat the offsets that this answer tells.
+            // The offsets in this response are discarded, and the source repeats them only in a new
+            // session.
             lane.set_watched(false);
             self.session.reset();
             return None;
@@ -467,13 +480,15 @@ impl Task {
         if lane.obey(&log, verdict).await {
             self.wait.reset();
         } else if has_step {
-            // The log's files are not ready, and the source would send the same again at once.
+            // The log's files are not ready. Pause, because the source would resend the same
+            // records immediately.
             return Some(NOT_READY_PAUSE);
         }
         Some(led.log.write_pause(size))
     }
 
-    /// Asks where the source's logs begin, because they do not contain the ends of these lanes.
+    /// Asks for the source's log start offsets, after it has reported the fetch offsets of these
+    /// lanes as out of range.
     async fn find_starts(&mut self, lanes: &[Rc<Lane>]) -> Result<()> {
         let names: Vec<_> = lanes.iter().map(|it| it.name()).collect();
         let (ends, _) = self.source.offsets(&names, At::Latest).await;
@@ -486,7 +501,8 @@ impl Task {
                 .filter(|(_, log)| asked.is_some_and(|it| it.offset == log.end));
             let [start, end] = [&starts, &ends].map(|all| all.get(name).copied());
             match (led, start.zip(end)) {
-                // Kafka also gives this answer while it cannot find a tiered segment.
+                // Check the range, because Kafka also returns this error while it cannot find a
+                // tiered segment.
                 (Some((_, log)), Some((start, end))) if !(start..end).contains(&log.end) => {
                     let verdict = lane.state().progress.on_out_of_range(&log, start);
                     lane.obey(&log, verdict).await;
@@ -497,7 +513,8 @@ impl Task {
         asked
     }
 
-    /// The records for a lane that is connecting would be thrown away.
+    /// The fetch size limit for a partition. It is minimal for a lane that is still connecting,
+    /// which would discard the records.
     fn partition_bytes(&self, key: ReplicaKey) -> i32 {
         let is_connecting = self
             .copier

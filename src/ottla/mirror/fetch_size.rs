@@ -13,14 +13,16 @@ const BYTES_MIN: i32 = 8 << 20;
 const BYTES_MAX: i32 = 55 << 20;
 /// A fetch should last this many round trips.
 const TRIPS_PER_FETCH: u32 = 8;
-/// No fetch grows beyond what arrives in this time, which also bounds the memory of all fetches together.
+/// A fetch is limited to the bytes that arrive in this time. That also bounds the total memory of
+/// all fetches.
 const DURATION_MAX: Duration = Duration::from_secs(1);
 const MEASURE_EVERY: Duration = Duration::from_secs(30);
 
 pub(super) struct FetchSize {
     bytes: i32,
     bytes_max: i32,
-    /// The most that the source is expected to read of one partition in time.
+    /// The most bytes of one partition that the source is expected to read before the fetch's wait
+    /// expires.
     partition_max: i32,
     round_trip: Option<(MonoMillis, Duration)>,
 }
@@ -41,7 +43,8 @@ impl FetchSize {
         self.bytes.min(self.bytes_max)
     }
 
-    /// The partitions that are behind share the response, and leave room for the others.
+    /// The size limit for each partition. The partitions that are behind share the response, and
+    /// leave room for the others.
     pub(super) fn partition(&self, behind_count: usize) -> i32 {
         let count = i32::try_from(behind_count.max(1)).unwrap_or(i32::MAX);
         ((self.response() - PARTITION_BYTES_MIN) / count)
@@ -63,7 +66,7 @@ impl FetchSize {
         self.partition_max = (2 * self.partition_max).min(BYTES_MAX);
     }
 
-    /// A fetch of `size` bytes took this long, including its appends.
+    /// Adapts the size after a fetch of `size` bytes. `took` includes the time for its appends.
     pub(super) fn note(&mut self, size: usize, took: Duration) {
         let round_trip = self.round_trip.map_or(took, |(_, it)| it.min(took));
         let target = (round_trip * TRIPS_PER_FETCH).min(DURATION_MAX);
@@ -71,8 +74,10 @@ impl FetchSize {
         self.bytes = i32::try_from(wanted).unwrap_or(i32::MAX).max(BYTES_MIN);
     }
 
-    /// An answer of `size` bytes had nothing for a partition that is behind. Kafka answers like that if it cannot read the requested
-    /// amount from its object store in time. Returns whether the answer had room, so that the partition must be requested again with less.
+    /// Called when a response of `size` bytes had no records for a partition that is behind. Kafka
+    /// does that if it cannot read the requested amount from its object store in time. Returns
+    /// whether the response had room, in which case the caller must request the partition again
+    /// with a lower limit.
     pub(super) fn note_starved(&mut self, size: usize) -> bool {
         let had_room = i32::try_from(size).is_ok_and(|size| size < self.response() / 2);
         if had_room {
@@ -81,7 +86,8 @@ impl FetchSize {
         had_room
     }
 
-    /// A fetch has failed, perhaps because the link has become too slow for its size.
+    /// Returns to the minimum size after a failed fetch, because the link may have become too slow
+    /// for the current size.
     pub(super) fn reset(&mut self) {
         (self.bytes, self.round_trip) = (BYTES_MIN, None);
     }

@@ -1,4 +1,4 @@
-//! Finds out where this cluster's logs and those of a promoted copy part.
+//! Finds the offsets at which this cluster's logs diverge from those of a promoted copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,12 +16,12 @@ use crate::wire::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 
-/// The size that a batch is expected not to exceed. Each larger one takes a request of its own.
+/// The expected maximum size of a batch. Each larger batch needs a request of its own.
 const BATCH_BYTES: usize = 1 << 20;
 
 pub(super) type Epochs = BTreeMap<TopicPartition, i32>;
 
-/// Fails unless every partition has such an offset.
+/// Returns each partition's offset for `at`. Fails if a partition has none.
 pub(super) async fn offsets(
     client: &mut Client,
     partitions: &[TopicPartition],
@@ -34,7 +34,8 @@ pub(super) async fn offsets(
     }
 }
 
-/// Leaves out the partitions that have no such offset, as happens for a time after their last record.
+/// Returns each partition's offset for `at`. Omits the partitions that have none, for example
+/// because the timestamp is after their last record.
 pub(super) async fn existing_offsets(
     client: &mut Client,
     partitions: &[TopicPartition],
@@ -51,8 +52,8 @@ pub(super) async fn existing_offsets(
     Ok(offsets.collect_tree())
 }
 
-/// Lowers each of the `shared` ends to where the leader epochs of the two logs differ, as a follower does. `epochs` has the last epoch
-/// that each pair may share.
+/// Lowers each of the `shared` ends to the offset at which the leader epochs of the two logs
+/// diverge, as a follower does. `epochs` has the last epoch that each pair of logs may share.
 pub(super) async fn compare_epochs(
     own: &mut Client,
     other: &mut Client,
@@ -73,10 +74,12 @@ pub(super) async fn compare_epochs(
             let Some((there, end)) = there.get(key).zip(shared.get_mut(key)) else {
                 return false;
             };
-            // A log that has lost all earlier epochs answers with the asked one, which this cluster may never have reached.
+            // A log that has lost all earlier epochs answers with the requested epoch, which this
+            // cluster may never have reached.
             *end = there.1.min(*end);
             let Some(here) = here.get(key) else {
-                // A tiered log lists only the epochs of its local part, so the batches have to tell.
+                // A tiered log lists only the epochs of its local part, so only the comparison of
+                // the batches can find a divergence.
                 return false;
             };
             *end = here.1.min(*end);
@@ -99,7 +102,8 @@ pub(super) async fn compare_batches(
             common.insert(key, *start..end.saturating_sub(1));
         }
     }
-    // Logs that agree at an offset also agree before it, so the usual case needs only the last one.
+    // Logs that agree at an offset also agree before it, so it is usually enough to compare the
+    // last offset.
     let lasts: Offsets = common
         .iter()
         .map(|(key, range)| ((*key).clone(), range.end))
@@ -113,7 +117,7 @@ pub(super) async fn compare_batches(
     Ok(())
 }
 
-/// The first of these offsets at which the two logs differ, or the end of the range.
+/// Returns the first offset in `open` at which the two logs differ, or the end of the range.
 async fn first_difference(
     own: &mut Client,
     other: &mut Client,
@@ -239,7 +243,8 @@ fn refused(key: &TopicPartition, code: ErrorCode) -> ClientError {
     }
 }
 
-/// The last epoch that each log has up to the given one, and its end. A log that cannot tell is left out.
+/// For each log, returns its last epoch at or below the given one, and that epoch's end offset.
+/// Omits a log whose leader does not know the end offset.
 async fn epoch_ends(
     client: &mut Client,
     epochs: &Epochs,

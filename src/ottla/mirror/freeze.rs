@@ -1,4 +1,4 @@
-//! Learns where the logs of frozen topics end, for a promotion or a reversal.
+//! Determines the log end offsets of frozen topics, for a promotion or a reversal.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,16 +17,17 @@ use crate::metadata::{MetadataImage, TopicImage};
 
 pub(super) const SETTLE_WITHIN: Duration = Duration::from_secs(30);
 
-/// The promotions that the topics would get, by name.
+/// The `Promotion` that each topic would get, by topic name.
 pub(super) type Endings = BTreeMap<String, Promotion>;
 
-/// Why an attempt should be repeated.
+/// An error that means that the attempt should be retried later. It contains the reason.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct NotYet(pub(super) String);
 
 impl NotYet {
-    /// The answer to a command that repeats its order. Any other error stays one.
+    /// Converts a `NotYet` into a receipt that tells the command to retry. Returns any other error
+    /// unchanged.
     pub(super) fn into_receipt(error: anyhow::Error) -> Result<Receipt> {
         error.downcast().map(|Self(reason)| Receipt {
             waiting_for: Some(reason),
@@ -35,7 +36,7 @@ impl NotYet {
     }
 }
 
-/// What a promotion at the reported ends would store.
+/// Builds the `Promotion` that would be stored for the topic at the reported end offsets.
 pub(super) fn ending(
     image: &MetadataImage,
     gathered: &Gathered,

@@ -34,7 +34,8 @@ const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 /// Values by group and key.
 pub(super) type Settings = BTreeMap<(String, String), String>;
 
-/// In a reversal, makes the local settings follow that the source has too, or is known to have removed. Returns the changes that result.
+/// In a reversal, makes each local setting follow the source if the source also has it, or is known
+/// to have removed it. Returns a description of the resulting changes.
 pub(super) fn adopt(
     history: &mut MirrorHistory,
     image: &MetadataImage,
@@ -50,7 +51,7 @@ pub(super) fn adopt(
     changes
 }
 
-/// One line for each of the `own` settings that the source does not have.
+/// Returns one line for each of the `own` settings that the source lacks or has with another value.
 fn changes(own: &Settings, source: &Settings) -> Vec<String> {
     let changes = own
         .iter()
@@ -77,10 +78,10 @@ fn local_settings(image: &MetadataImage) -> Settings {
     settings
 }
 
-/// What the source says about the settings of its groups.
+/// The group settings that were read from the source.
 struct Told {
     settings: Settings,
-    /// What cannot be copied, in words.
+    /// A message for each setting or set of groups that cannot be copied.
     omissions: Vec<String>,
 }
 
@@ -101,7 +102,7 @@ impl Syncer<'_> {
         Ok(changes(&own, &source.settings))
     }
 
-    /// The local settings that go when the source removes them.
+    /// The local settings that the mirror deletes when the source removes them.
     fn following_group_settings(&self, is_standby: bool) -> Settings {
         let image = self.local.image();
         if is_standby {
@@ -111,7 +112,8 @@ impl Syncer<'_> {
         shared.into_iter().collect_tree()
     }
 
-    /// A standby has to be exact, so what is only a note for another mirror is a difference for it.
+    /// Reports the omissions: as differences for a standby, which has to be exact, and otherwise as
+    /// notes.
     fn omit(&mut self, is_standby: bool, omissions: Vec<String>) {
         if is_standby {
             self.status.differences.extend(omissions);
@@ -274,7 +276,8 @@ impl Syncer<'_> {
             .await
     }
 
-    /// Returns the reason if this cluster does not allow the value.
+    /// Sets or deletes a local group setting. Returns the reason if this cluster rejects the
+    /// change.
     async fn set_group_setting(
         &self,
         (group, key): &(String, String),

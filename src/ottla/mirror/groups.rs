@@ -32,7 +32,7 @@ pub(super) use switching::{name_unconfirmed, renew, rewind};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Occasion {
     Sync,
-    /// No group may be left behind.
+    /// A promotion, which must not leave any group behind.
     Promotion,
     /// Like a promotion, but nothing is committed.
     DryRun,
@@ -41,7 +41,8 @@ pub(super) enum Occasion {
 /// Groups of one cluster, by name.
 pub(super) struct Groups(BTreeMap<String, Group>);
 
-/// Whether the groups follow the source exactly. That ends with the promotion of the first topic, after which clients can change them.
+/// Whether the groups follow the source exactly. That is true on a standby until its first topic is
+/// promoted, after which clients can change the groups.
 pub(super) fn is_exact(sync: &Syncer<'_>) -> bool {
     sync.local.image().mirrors().standby() == Some(sync.name)
 }
@@ -55,7 +56,8 @@ fn followed<'i>(image: &'i MetadataImage, mirror: &'i str) -> BTreeSet<&'i str> 
 
 /// One line for each local group and group setting that a standby of this source would remove or overwrite.
 pub(super) async fn removals(sync: &mut Syncer<'_>) -> Result<Vec<String>> {
-    // In this order, an offset that a running mirror has copied is not ahead of the source's.
+    // Read the local groups first, so that an offset that a running mirror has just copied cannot
+    // appear to be ahead of the source's.
     let here = Groups::read_local(&mut sync.local.client(), &|_| true).await?;
     let there = Groups::read(&mut sync.source.client, &|_| true, false).await;
     let there = there.map_err(explained)?;
@@ -136,7 +138,8 @@ impl Groups {
         })
         .await?
         .0;
-        // The question would make a source that has never had a group create its offsets topic.
+        // Skip groups that may be local if the source lists none. Asking for them would make a
+        // source that has never had a group create its offsets topic.
         unlisted.retain(|_, it| {
             let may_be_own = it.has_had_members || it.kind == Kind::Queue;
             it.is_about(bounds) && !(may_be_own && self.is_empty())

@@ -1,4 +1,5 @@
-//! Reads and updates what a mirror remembers (decision 0048). Below feature level 16, it remembers only the rights that it owns.
+//! Reads and updates a mirror's stored history (decision 0048). Below feature level 16, a mirror
+//! stores only the ACLs and quotas that it owns.
 
 use ottla_client::mirror::SincePromotion;
 use ottla_platform::collect::CollectTree as _;
@@ -32,7 +33,8 @@ pub(super) fn of(image: &MetadataImage, name: &str) -> MirrorHistory {
     }
 }
 
-/// The part of a change that stores `history`, if that is necessary and possible.
+/// Returns the part of a change that stores `history`. It is empty if the history is unchanged, or
+/// the feature level is too low.
 pub(super) fn stored(image: &MetadataImage, name: &str, history: MirrorHistory) -> Addition {
     let is_due = image.supports(Feature::Failover)
         && image
@@ -45,7 +47,8 @@ pub(super) fn stored(image: &MetadataImage, name: &str, history: MirrorHistory) 
     }
 }
 
-/// A mirror that has none yet is an ordinary one, and has seen nothing.
+/// Returns the mirror's standing. The default describes an ordinary mirror that has seen nothing of
+/// its source yet.
 pub(super) fn standing(image: &MetadataImage, name: &str) -> Standing {
     image
         .mirrors()
@@ -54,7 +57,8 @@ pub(super) fn standing(image: &MetadataImage, name: &str) -> Standing {
         .unwrap_or_default()
 }
 
-/// The part of a change that stores `new`, if that is necessary and possible.
+/// Returns `new` if it has to be stored: it differs from the stored standing, and the feature level
+/// allows storing it.
 pub(super) fn stored_standing(
     image: &MetadataImage,
     name: &str,
@@ -92,7 +96,8 @@ pub(super) fn group_setting<'i>(
         .get(key)
 }
 
-/// What this cluster has changed since the promotion. The result is empty once a later mirror has taken the topics over.
+/// Returns the changes that this cluster has made since the promotion. The result is empty once a
+/// later mirror has taken the topics over.
 pub(super) fn since_promotion(
     image: &MetadataImage,
     name: &str,

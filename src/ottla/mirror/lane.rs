@@ -1,4 +1,5 @@
-//! One mirrored partition that this broker leads: it carries out the verdicts of its progress, and reports its state.
+//! A lane is one mirrored partition that this broker leads. It applies the verdicts of `Progress`
+//! to the log, and reports the partition's state.
 
 mod state;
 mod tier;
@@ -29,7 +30,7 @@ use crate::replica::view::{Led, View};
 use crate::wire::Uuid;
 use state::{Observed, State};
 
-/// Where the partition is fetched.
+/// The feed that fetches the partition, with the topic id and the leader epoch at the source.
 #[derive(Clone)]
 pub(super) struct Route {
     pub(super) feed: Rc<Feed>,
@@ -78,7 +79,7 @@ impl Lane {
         TopicPartition::new(self.replica.topic(), self.replica.key().partition)
     }
 
-    /// Takes over what the metadata say.
+    /// Applies the current metadata to the lane.
     pub(super) fn follow(&self, assignment: Assignment, rules: Rules, config: &TopicConfig) {
         self.tier.borrow_mut().configure(config);
         let must_leave = self.state().follow(assignment, rules);
@@ -108,7 +109,7 @@ impl Lane {
         }
     }
 
-    /// Leaves the feed until the source's metadata have been read again.
+    /// Removes the lane from its feed until the copier has read the source's metadata again.
     pub(super) fn wait(&self, reason: String) {
         self.state().wait = Some(reason);
         self.set_route(None);
@@ -125,7 +126,8 @@ impl Lane {
         self.stop(contradiction.reason(details, is_standby));
     }
 
-    /// Notes that nothing shows a contradiction. In a halted mirror, the lane then rests.
+    /// Records that the comparison has found no contradiction. If the mirror is halted, the lane
+    /// then becomes inactive.
     pub(super) fn agree(&self) {
         self.state().agree();
         if !self.is_active() {
@@ -138,7 +140,8 @@ impl Lane {
         self.state().set_watched(is_watched);
     }
 
-    /// A fetch session says nothing about an idle partition, and that silence confirms its start and its end.
+    /// A fetch session omits idle partitions from its responses, so the last response confirms that
+    /// the source's start and end offsets are unchanged.
     fn note_silence(&self) {
         if self.stage() != Stage::Watched {
             return;
@@ -153,13 +156,15 @@ impl Lane {
     pub(super) fn saw(&self, at: WallMillis, source_start: Option<Offset>, source_end: Offset) {
         if let Some((_, log)) = self.led() {
             let progress = &mut self.state().progress;
-            // After a recovery of the quorum, the store may have a start that the metadata lack.
+            // After a recovery of the quorum, the object store may have a log start that the
+            // metadata lack, so do not compare the starts.
             progress.saw_start(source_start.filter(|_| !self.doubts_remote_log()), &log);
             progress.saw(at, source_end, &log);
         }
     }
 
-    /// The partition, once its log is open and it leads in the lane's epoch.
+    /// Returns the partition's state, if its log is open and this broker leads it in the lane's
+    /// leader epoch.
     pub(super) fn led(&self) -> Option<(Led, Log)> {
         self.replica.ask_open();
         let View::Led(led) = &**self.replica.view() else {
@@ -167,7 +172,8 @@ impl Lane {
         };
         let remote = self.broker.remote.log(self.replica.key());
         let remote_end = remote.and_then(|it| Offset::from_wire(it.end));
-        // A log that has begun anew at the end of the remote log has no epoch by which the source could compare it.
+        // A log that was restarted at the end of the remote log has no local epoch. Use the last
+        // uploaded epoch, so that the source can check for divergence.
         let uploaded_epoch = remote
             .filter(|_| remote_end == Some(led.log.log_end()))
             .and_then(|it| LeaderEpoch::from_wire(it.last_epoch));
@@ -199,7 +205,7 @@ impl Lane {
             self.agree();
             return false;
         }
-        // T1: the metadata get a new start before the local log does.
+        // T1: a new log start is stored in the metadata before it is applied to the local log.
         if let Step::StartAt(start) = step
             && self.record_start(log, start)
         {
@@ -323,7 +329,8 @@ impl Lane {
                 first_offset: entry.txn_first_offset()?.get(),
             })
         });
-        // No cluster counts that far, but a client can put any id into its batches.
+        // Ignore huge ids. No cluster allocates that many, but a client can put any id into its
+        // batches.
         let highest_id = all
             .iter()
             .map(|(id, _)| id.get())

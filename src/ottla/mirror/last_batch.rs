@@ -1,13 +1,14 @@
-//! Decides whether two logs have the same batch at the end of what they are believed to share. Pure.
+//! Decides whether two logs have the same batch at the end of their presumed common prefix. Pure.
 //!
-//! X4: leader epochs alone do not show a fork, because a source that returns to a snapshot of its disk uses an epoch for a second time.
+//! X4: leader epochs alone do not reveal every divergence, because a source that is rolled back to
+//! a disk snapshot reuses an epoch.
 
 use ottla_storage::Offset;
 use ottla_storage::batch::BatchHeader;
 
 use crate::wire::error_code::ErrorCode;
 
-/// What a leader has answered to a fetch of one offset.
+/// A leader's response to a fetch of one offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     /// The first batch that reaches the offset.
@@ -20,7 +21,8 @@ pub(super) enum Reply {
 
 /// Whether two batches, each the first one of its log that reaches `offset`, come from different histories.
 pub(super) fn differ(offset: Offset, one: &BatchHeader, other: &BatchHeader) -> bool {
-    // A cleaner removes batches, and stretches empty ones over the gaps.
+    // A cleaner removes batches and extends empty ones over the gaps, so only a non-empty batch
+    // that contains the offset is evidence.
     let is_evidence = |it: &BatchHeader| it.base_offset() <= offset && it.record_count() > 0;
     if !is_evidence(one) || !is_evidence(other) {
         return false;
@@ -36,30 +38,33 @@ pub(super) fn differ(offset: Offset, one: &BatchHeader, other: &BatchHeader) -> 
     is_as_written(one) && is_as_written(other) && one.crc() != other.crc()
 }
 
-/// A cleaner changes the checksum when it removes a record or sets a delete horizon.
+/// Whether the batch is untouched by a cleaner, which changes the checksum when it removes a record
+/// or sets a delete horizon.
 fn is_as_written(header: &BatchHeader) -> bool {
     header.record_count() > header.last_offset_delta() && header.delete_horizon().is_none()
 }
 
-/// The last batch of the local log, and what the source has said about its last offset.
+/// The last batch of the local log, and the source's response to a fetch of that batch's last
+/// offset.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts {
     pub(super) own: BatchHeader,
     pub(super) reply: Option<Reply>,
-    /// It is only asked for after the source has called the offset out of range.
+    /// The source's log start offset. It is requested only after an out-of-range error.
     pub(super) source_start: Option<Offset>,
     pub(super) is_compacted: bool,
-    /// Whether the answer had batches of other partitions, which may have taken this one's room.
+    /// Whether the response had batches of other partitions, which may have left no room for this
+    /// partition's batch.
     pub(super) has_other_batches: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The batches are the same, or the source no longer has its own.
+    /// The batches are the same, or the source no longer has its batch.
     Continue,
     Stop,
     AskAgain,
-    /// The source cannot show the batch now.
+    /// The source cannot return the batch at the moment.
     Wait(ErrorCode),
 }
 
@@ -69,7 +74,8 @@ impl Facts {
         match self.reply {
             Some(Reply::Batch(theirs)) if differ(offset, &self.own, &theirs) => Verdict::Stop,
             Some(Reply::Batch(_)) => Verdict::Continue,
-            // Kafka also gives this answer while it cannot find a tiered segment.
+            // Check the log start, because Kafka also returns this error while it cannot find a
+            // tiered segment.
             Some(Reply::Refused(ErrorCode::OffsetOutOfRange))
                 if self.source_start > Some(offset) =>
             {

@@ -35,7 +35,8 @@ pub(super) fn recall(remembered: &Ranges, image: &MetadataImage, mirror: &str) -
     known.collect_tree()
 }
 
-/// What to remember after these reports. Until this broker syncs a mirror, it keeps what it knew.
+/// Returns the late writes to remember after these reports. For a mirror that this broker does not
+/// sync, the remembered ones are kept.
 pub(super) fn update(
     remembered: &Ranges,
     image: &MetadataImage,
@@ -56,7 +57,7 @@ pub(super) fn update(
     known.collect_tree()
 }
 
-/// The name of each promoted topic, and a key that no other promotion has.
+/// Returns the name of each promoted topic, and a key that uniquely identifies its promotion.
 fn promotions<'i>(
     image: &'i MetadataImage,
     mirror: &'i str,

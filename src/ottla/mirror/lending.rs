@@ -1,6 +1,7 @@
-//! Fetches records from the source again, for a hole that nothing in this cluster can fill.
+//! Fetches records from the source again, to fill a hole that no replica in this cluster can fill.
 //!
-//! X4: the source lends a batch only if it has the same topic id, and the local log has the batch's leader epoch at its offset.
+//! X4: a batch from the source is used only if the source's topic id is unchanged, and the local
+//! log has the batch's leader epoch at the batch's offset.
 
 mod piece;
 
@@ -31,7 +32,7 @@ use piece::{Piece, Surroundings};
 /// Each piece becomes a segment of its own.
 const PIECE_BYTES_MAX: i32 = 8 << 20;
 
-/// Answers the repairs of this broker until it is dropped.
+/// Serves this broker's repair requests until the future is dropped.
 pub(super) async fn run(broker: Arc<Broker>) {
     let mut loans = broker.loans();
     while let Some(loan) = loans.recv().await {

@@ -1,4 +1,5 @@
-//! What a mirror asks of its own cluster. The requests take the way of the console's, in the name of a node.
+//! A mirror's requests to its own cluster. They go through the same relay as the console's
+//! requests, with a node's principal.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,10 +28,10 @@ use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
 use crate::wire::messages::update_mirror::UpdateMirrorRequest;
 
 const REQUEST_WITHIN: Duration = Duration::from_secs(30);
-/// A broker that hangs delays a status by this much.
+/// The longest time that an unresponsive broker can delay a status.
 const REPORT_WITHIN: Duration = Duration::from_secs(5);
 
-/// The controller has found a change impossible, and has made nothing of it.
+/// The controller has rejected a change, and has applied no part of it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Refused(String);
@@ -41,7 +42,8 @@ pub(super) struct Local {
     pub(super) incarnation: String,
     pub(super) verified_source: SharedSource,
     carriers: Carriers,
-    /// Answers come in order, so reports have connections on which no slow write is ahead of them.
+    /// Separate connections for reports. Responses arrive in order, so a slow write would delay a
+    /// report on a shared connection.
     report_carriers: Carriers,
 }
 
@@ -81,7 +83,8 @@ impl Local {
         Relay::node_client(&self.broker, &self.carriers, REQUEST_WITHIN)
     }
 
-    /// Makes the change that `decide` derives from the metadata. If they change in the meantime, `decide` is asked again.
+    /// Submits the change that `decide` derives from the metadata. If the metadata change in the
+    /// meantime, calls `decide` again.
     pub(super) async fn update(
         &self,
         name: &str,
@@ -160,7 +163,7 @@ impl Local {
         self.update(name, &mut decide).await
     }
 
-    /// Below feature level 20, it stores nothing.
+    /// Lets `edit` change the mirror's standing. Below feature level 20, nothing is stored.
     pub(super) async fn edit_standing(
         &self,
         name: &str,
@@ -177,7 +180,8 @@ impl Local {
         self.update(name, &mut decide).await
     }
 
-    /// Asks every live broker about the partitions that it leads. Those of a broker that does not answer are missing.
+    /// Asks every live broker about the partitions that it leads. The result omits the partitions
+    /// of a broker that does not answer.
     pub(super) async fn gather(&self, name: Option<&str>, scope: Scope) -> Result<Gathered> {
         let mut client = Relay::node_client(&self.broker, &self.report_carriers, REPORT_WITHIN);
         let mut asking = JoinSet::new();
@@ -217,7 +221,8 @@ pub(super) fn topics_of<'i>(
     topics.collect_tree()
 }
 
-/// The change that stores the states which `edit` has changed.
+/// Applies `edit` to the states of the mirror's topics, and returns a change that stores the
+/// modified ones.
 pub(super) fn edited(
     image: &MetadataImage,
     name: &str,

@@ -19,7 +19,7 @@ use crate::metadata::mirror::{
     Mirror, MirrorChange, MirrorOptions, MirrorState, Phase, SourceSecret,
 };
 
-/// The largest order. Most of it is stored in the metadata.
+/// The maximum size of an order. Most of an order is stored in the metadata.
 const ORDER_BYTES_MAX: usize = 4 << 20;
 
 pub(super) async fn carry_out(
@@ -127,7 +127,8 @@ pub(super) async fn carry_out(
     Ok(Receipt::default())
 }
 
-/// A mirror that was never promoted takes its ACLs and quotas along. The next one would count them as local, and never revoke them.
+/// Returns the change that deletes a mirror. If the mirror was never promoted, its ACLs and quotas
+/// are deleted too. Otherwise the next mirror would treat them as local, and never revoke them.
 /// After a reversal they stay, because they were this cluster's own.
 fn removal(old: &Mirror, is_reversal: bool) -> MirrorChange {
     let is_abandoned =
@@ -182,7 +183,8 @@ async fn resume(local: &Local, name: &str) -> Result<Receipt> {
             }
         });
         let mut history = history::of(image, name);
-        // Whoever only ends a pause has not decided about lost records.
+        // Accept the missed records only if the mirror is running. An operator who only ends a
+        // pause has not decided about them.
         if find(image, name)?.state == MirrorState::Running {
             for missed in &mut history.missed {
                 missed.is_accepted = true;
@@ -233,7 +235,8 @@ fn copy_again(image: &MetadataImage, name: &str, topics: &[String]) -> Result<Mi
     })
 }
 
-/// Points out the topics that [`copy_again`] does not affect, because their names may be misspelt.
+/// Returns a note for each topic that [`copy_again`] does not affect, because its name may be
+/// misspelt.
 fn never_promoted(mirror: &Mirror, topics: &[String]) -> Vec<String> {
     let others = topics.iter().filter(|it| !mirror.promoted.contains(it));
     others
@@ -277,7 +280,8 @@ async fn alter(
         let old = find(image, name)?;
         let change = edited(image, name, &|_, state| {
             if options.allow_missed_deletes && !old.options.allow_missed_deletes {
-                // A partition that has another reason stops again.
+                // Clear all stops except contradictions. A partition that had stopped for a reason
+                // other than missed deletes stops again.
                 state
                     .stops
                     .retain(|it| Contradiction::of(&it.reason).is_some());

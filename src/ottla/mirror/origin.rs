@@ -1,7 +1,9 @@
-//! Tells whether the source is still the cluster that was mirrored. A recovery, a restore or a disk snapshot keeps the cluster id, but
-//! may lose anything else, and the copy may then be all that is left.
+//! Checks whether the source is still the cluster that was mirrored. After a recovery, a restore or
+//! a rollback to a disk snapshot, the source keeps its cluster id but may have lost anything else.
+//! The copy may then be the only remaining data.
 //!
-//! X8: once the source has contradicted the copy, nothing follows it until an operator decides.
+//! X8: once the source has contradicted the copy, the mirror copies nothing from it until an
+//! operator decides.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::mirror::{Receipt, from_json};
@@ -149,7 +151,8 @@ impl Syncer<'_> {
         }
     }
 
-    /// Reads the source's inventory, and fails unless it continues the last one.
+    /// Reads the source's inventory, and fails unless its position continues the history that the
+    /// mirror has seen.
     pub(super) async fn check_position(&mut self) -> Result<()> {
         // Read this before asking the source. Another broker may store a newer position meanwhile, and the answer would look outdated.
         let seen = history::standing(&self.local.image(), self.name);
@@ -211,7 +214,8 @@ impl Syncer<'_> {
     }
 }
 
-/// Makes the copy follow the source as it is now. A partition whose records differ from the source's stops again.
+/// Makes the copy follow the source in its current state. A partition whose records differ from the
+/// source's stops again.
 pub(super) async fn accept(local: &Local, name: &str, dry_run: bool) -> Result<Receipt> {
     let image = local.image();
     let mirror = find(&image, name)?;
@@ -264,7 +268,7 @@ pub(super) async fn accept(local: &Local, name: &str, dry_run: bool) -> Result<R
                     name,
                     sync.inventory.as_ref().context(NO_INVENTORY)?,
                 );
-                // The deletions are among the changes.
+                // The deleted topics are not problems, because the receipt lists them as changes.
                 status.problems.clear();
             }
         }

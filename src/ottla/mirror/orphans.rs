@@ -1,4 +1,5 @@
-//! Makes a restored copy writable if its mirror no longer exists, in the way of a forced promotion.
+//! Makes a restored copy writable if its mirror no longer exists. The steps are those of a forced
+//! promotion.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -69,7 +70,7 @@ async fn promote(local: &Local, mirror: &str) -> Result<()> {
     aborts::finish(local, mirror, Duration::ZERO).await
 }
 
-/// What the lanes of such topics take for their mirror.
+/// Returns a paused placeholder mirror for the lanes of topics whose mirror was deleted.
 pub(super) fn without_source() -> Mirror {
     new_mirror(MirrorOptions::default(), SourceSecret::default(), true)
 }

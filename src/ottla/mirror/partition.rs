@@ -13,7 +13,8 @@ use crate::metadata::{PartitionIndex, TopicImage};
 /// An offset for each partition.
 pub(super) type Offsets = BTreeMap<TopicPartition, Offset>;
 
-/// Where a partition ended at a promotion if it was added only afterwards. The two clusters share none of its records.
+/// The end offset at the promotion for a partition that was added after the promotion. The two
+/// clusters share none of its records.
 pub(super) const ADDED_LATER: Offset = Offset::ZERO;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +47,7 @@ impl TopicPartition {
             .map(|(index, _)| Self::new(topic.name(), index))
     }
 
-    /// This partition's entry, which must exist.
+    /// Returns this partition's entry in `offsets`, and fails if it has none.
     pub(super) fn offset_in(&self, offsets: &Offsets) -> Result<Offset> {
         let offset = offsets.get(self).copied();
         offset.with_context(|| format!("no leader has reported the offsets of {self}: try again"))

@@ -1,14 +1,15 @@
-//! Decides whether a source's metadata continue those that the mirror has seen. Pure.
+//! Decides whether a source's metadata continue the history that the mirror has seen. Pure.
 //!
-//! A cluster that returns to a disk snapshot keeps its ids, and soon uses the same versions again. But its brokers start and register
-//! anew, with random ids, at versions that the mirror has already seen without those registrations.
+//! A cluster that is rolled back to a disk snapshot keeps its ids, and soon reuses metadata
+//! versions. However, its brokers restart and register with new random ids. The mirror detects the
+//! rollback because it has already seen those versions without those registrations.
 
 use crate::metadata::mirror::{BrokerStart, SourcePosition};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Continuity {
     Continues,
-    /// The broker that has answered may only lag behind the others.
+    /// The version is older than the one seen, but the broker that answered may only be lagging.
     Behind,
     Contradicts,
 }

@@ -19,7 +19,7 @@ use crate::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, Par
 /// The most partitions that one request should name.
 pub(super) const PROBES_MAX: usize = 500;
 const ANSWER_BYTES_MAX: i32 = 8 << 20;
-/// How often a request is sent to a leader that enforces a quota.
+/// The maximum number of times that a request is sent to a leader that enforces a quota.
 const ATTEMPTS_MAX: usize = 3;
 
 pub(super) struct Probe {
@@ -43,7 +43,7 @@ pub(super) async fn ask(link: &Link, probes: &[Probe]) -> Result<Replies, Client
         answer.check(response.error_code)?;
         let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
         for topic in &response.responses {
-            // Up to version 12, an answer names topics, and later ones use their ids.
+            // A response identifies topics by name up to version 12, and by id in later versions.
             let is_meant =
                 |it: &&Probe| it.key.topic == *topic.topic || it.topic_id == topic.topic_id;
             let Some(probe) = probes.iter().find(is_meant) else {

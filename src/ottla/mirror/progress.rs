@@ -1,4 +1,4 @@
-//! How far one partition has been copied, and what may be done to its log next. Pure.
+//! Tracks how far one partition has been copied, and decides the next step for its log. Pure.
 //!
 //! X4: a step never makes the log differ from the source's. Where it might, the partition stops and keeps its records.
 
@@ -17,23 +17,23 @@ use crate::metadata::PartitionIndex;
 use crate::metadata::mirror::Reversal;
 use crate::replica::mirrored::Step;
 
-/// What an operator can do about a partition whose history differs from the source's.
+/// Advice for the operator when a partition's history differs from the source's.
 pub(super) const WAYS_OUT: &str = "delete the local topic to copy it again, or keep this copy with `ottla mirror promote --force --topic`";
 
-/// What an operator can do about a partition that the source's cleaner has overtaken.
+/// Advice for the operator when the source has compacted a partition before it was copied.
 pub(super) const COPY_AGAIN: &str = "raise delete.retention.ms at the source above the time that a \
     copy takes, and delete the local topic to copy it again";
 
 /// A copy that has not been complete for this long is catching up.
 const CAUGHT_UP_FOR: Duration = Duration::from_mins(1);
 
-/// A step, nothing, or the reason to stop.
+/// The next step, `None` if there is nothing to do, or the reason to stop the partition.
 pub(super) type Verdict = Result<Option<Step>, String>;
 
 /// The local log at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Log {
-    /// The start of both tiers.
+    /// The log start offset, which covers both tiers.
     pub(super) start: Offset,
     pub(super) high_watermark: Offset,
     pub(super) end: Offset,
@@ -52,8 +52,9 @@ pub(super) struct Fork {
 }
 
 impl Fork {
-    /// `None` for a partition that was added after the promotion. It began in leader epoch 0, so the source's records in it would be
-    /// taken for this cluster's old ones, and be cut again and again.
+    /// Returns `None` for a partition that was added after the promotion. Such a partition began in
+    /// leader epoch 0, so the mirror would mistake the source's records for this cluster's old
+    /// ones, and cut them again and again.
     pub(super) fn of(reversal: &Reversal, index: PartitionIndex) -> Option<Self> {
         let end_in = |ends: &[i64]| Offset::from_wire(*ends.get(index.position())?);
         let shared_end = end_in(&reversal.shared_ends);
@@ -65,7 +66,7 @@ impl Fork {
     }
 }
 
-/// What the metadata say about the partition.
+/// The partition's settings, taken from the metadata.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Rules {
     /// `delete.retention.ms`, if the topic is compacted.
@@ -75,7 +76,7 @@ pub(super) struct Rules {
     pub(super) fork: Option<Fork>,
 }
 
-/// The source's high watermark, and a time before it was read.
+/// An observation of the source's high watermark, which was read at the time `at` or later.
 #[derive(Clone, Copy, Debug)]
 struct Sighting {
     at: WallMillis,
@@ -85,20 +86,23 @@ struct Sighting {
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     pub(super) rules: Rules,
-    /// The highest log start that the source has named in the answer to a fetch. The local start follows it.
+    /// The highest log start offset that the source has reported in a fetch response. The local log
+    /// start follows it.
     pub(super) source_start: Offset,
-    /// The source's start and the local one, as they were at the same moment.
+    /// The range from the source's log start to the local one, both observed at the same moment.
     starts: Option<Range<Offset>>,
     /// The source's own `delete.retention.ms` when fetching last began. The local setting may be from before a pause.
     pub(super) source_tombstones_last: Option<Duration>,
-    /// When the mirror asked for that setting, even in vain. Before this time, the source may have had a value that the mirror never saw.
+    /// When the mirror last requested that setting, even if the source did not return it. Before
+    /// this time, the source may have had a value that the mirror never saw.
     pub(super) source_asked_at: Option<WallMillis>,
     latest: Option<Sighting>,
     /// The oldest sighting that the local log has not reached.
     goal: Option<Sighting>,
-    /// Everything that the source had at this time is here.
+    /// The copy has all records that the source had at this time.
     pub(super) complete_at: Option<WallMillis>,
-    /// The source has removed no tombstone that this log needs unless `delete.retention.ms` has passed since this time.
+    /// Until `delete.retention.ms` has passed since this time, the source has every tombstone that
+    /// this log needs.
     pub(super) safe_since: Option<WallMillis>,
     pub(super) witnesses: markers::Witnesses,
 }
@@ -121,7 +125,8 @@ impl Progress {
         }
     }
 
-    /// Notes where the source's log starts. A new leader there may show records again that the last one had deleted, and they do not count.
+    /// Records the source's log start offset. It never counts as lower than `source_start`,
+    /// although a new leader at the source may expose records that the previous leader had deleted.
     pub(super) fn saw_start(&mut self, start: Option<Offset>, log: &Log) {
         if let Some(start) = start {
             self.starts = Some(start.max(self.source_start)..log.start);
@@ -132,7 +137,8 @@ impl Progress {
         Some(self.starts.as_ref()?.start)
     }
 
-    /// What the source has of these `holes`, and of the offsets before the log's start. The ranges are ascending and do not touch.
+    /// Returns the ranges that the source has and this log lacks: in the `holes`, and before the
+    /// log's start. The ranges are ascending and not adjacent.
     pub(super) fn missing(
         &self,
         log: &Log,
@@ -159,7 +165,8 @@ impl Progress {
         all
     }
 
-    /// The end of the committed records that are the source's, without those that a reversal is about to cut.
+    /// The end offset of the committed records that the source also has. It excludes the records
+    /// that a reversal is about to cut.
     pub(super) fn copied_end(&self, log: &Log) -> Offset {
         match self.fork_ahead(log) {
             Some(fork) => fork.shared_end.min(log.high_watermark),
@@ -167,13 +174,14 @@ impl Progress {
         }
     }
 
-    /// Whether the log no longer needs its reversal.
+    /// Whether the log no longer needs the stored reversal.
     pub(super) fn is_past_fork(&self, log: &Log) -> bool {
         let Some(fork) = self.fork_ahead(log) else {
             return true;
         };
-        // The store may have an unrecorded upload of the records that were cut. Only the reversal keeps it from being adopted, until the
-        // log has other records in their place.
+        // The object store may have an unrecorded upload of the records that were cut. Until the
+        // log has other records at those offsets, only the stored reversal keeps that upload from
+        // being adopted.
         let may_be_uploaded = log.remote_end.is_some() && fork.own_end > Some(fork.shared_end);
         log.end <= fork.shared_end && !may_be_uploaded
     }
@@ -203,11 +211,12 @@ impl Progress {
                 .is_none_or(|at| at.saturating_add(CAUGHT_UP_FOR) < now)
     }
 
-    /// What has to happen before the next fetch.
+    /// Returns the step that must precede the next fetch, if any.
     pub(super) fn before_fetch(&self, log: &Log) -> Verdict {
         match self.fork_ahead(log) {
             Some(fork) if log.end > fork.shared_end => self.set_aside(fork.shared_end, log),
-            // Local retention moves the start of a tiered log, unless the log has to begin anew.
+            // In a tiered log, local retention advances the local start. A step is needed only if
+            // the log has to restart beyond its end.
             _ if log.remote_end.is_some() => {
                 let start = self.source_start.max(log.start);
                 Ok((start > log.end).then_some(Step::StartAt(start)))
@@ -224,7 +233,8 @@ impl Progress {
         self.may_have_expired(self.safe_since, now)
     }
 
-    /// Whether the topic is compacted, and `delete.retention.ms` may have passed since a time.
+    /// Whether the topic is compacted, and `delete.retention.ms` may have elapsed after the time
+    /// `since`.
     pub(super) fn may_have_expired(&self, since: Option<WallMillis>, now: WallMillis) -> bool {
         let lasting = [self.rules.tombstones_last, self.source_tombstones_last];
         lasting
@@ -233,8 +243,9 @@ impl Progress {
             .any(|lasting| since.is_none_or(|since| since.saturating_add(lasting) < now))
     }
 
-    /// Whether the source has received this batch and let its delete horizon pass, all since the copy was last safe. This reveals a
-    /// short `delete.retention.ms` that the source had only while the mirror was not looking.
+    /// Whether both this batch's arrival at the source and its delete horizon lie between
+    /// `safe_since` and `now`. That reveals a short `delete.retention.ms` that the source had only
+    /// between two of the mirror's checks.
     fn has_expired_unseen(&self, header: &BatchHeader, now: WallMillis) -> bool {
         let is_newer = self.complete_at.max(Some(header.max_timestamp())) >= self.safe_since;
         is_newer && self.has_expired_since_safe(header, now)
@@ -247,7 +258,8 @@ impl Progress {
             .is_some_and(|(since, horizon)| (since..=now).contains(&horizon))
     }
 
-    /// The source has sent records, as the leader in `source_epoch`. The lane also checks them for lost markers.
+    /// Decides whether to append the records that the source's leader in `source_epoch` has sent.
+    /// The lane separately checks them for lost markers.
     pub(super) fn on_records(
         &self,
         now: WallMillis,
@@ -285,7 +297,7 @@ impl Progress {
         Ok((next != log.end).then_some(Step::Append(records)))
     }
 
-    /// The source says that the two logs agree at most up to `shared_end`.
+    /// Handles the source's report that the two logs agree at most up to `shared_end`.
     pub(super) fn on_divergence(&self, log: &Log, shared_end: Offset) -> Verdict {
         if shared_end >= log.end && self.fork_ahead(log).is_some() {
             // This only drops the epochs in which this cluster led without writing.
@@ -298,7 +310,8 @@ impl Progress {
         Err(Contradiction::Truncated.reason(&details, self.rules.is_standby))
     }
 
-    /// The source's log, which begins at `start`, does not contain the end of this one.
+    /// Handles an out-of-range error: the source's log, which begins at `start`, does not contain
+    /// the local log end offset.
     pub(super) fn on_out_of_range(&mut self, log: &Log, start: Offset) -> Verdict {
         if start <= log.end {
             let details = format!(", and no longer has the records before offset {}", log.end);
@@ -309,7 +322,8 @@ impl Progress {
         Ok(Some(Step::StartAt(start)))
     }
 
-    /// The reversal, as long as the log ends with what this cluster wrote before it.
+    /// Returns the fork of a reversal, as long as the log still ends with records from before that
+    /// reversal.
     fn fork_ahead(&self, log: &Log) -> Option<Fork> {
         self.rules.fork.filter(|fork| match log.last_epoch {
             Some(epoch) => epoch.get() < fork.first_epoch,
@@ -335,7 +349,7 @@ impl Progress {
     }
 }
 
-/// The reason to stop at a batch that the log cannot take.
+/// Builds the stop reason for a batch that cannot be appended to the log.
 pub(super) fn unusable(offset: Offset, cause: &str) -> String {
     format!(
         "the source's batch at or after offset {offset} cannot be copied ({cause}): repair or \

@@ -1,6 +1,7 @@
 //! Makes mirrored topics writable.
 //!
-//! 1. A planned promotion checks that the source stands still, that nothing is missing and that no transaction is open.
+//! 1. A planned promotion checks that the source's end offsets are stable, that nothing is missing
+//!    and that no transaction is open.
 //! 2. The topics are frozen in a new leader epoch. Once the replicas have settled, no later leader can have a longer log.
 //! 3. A planned promotion copies the offsets, and checks the source's ends again. After any failure up to here, the topics thaw.
 //! 4. The promotion is stored. A topic with open transactions stays read-only until their abort markers are committed.
@@ -35,7 +36,7 @@ use crate::metadata::{MetadataImage, TopicImage};
 use crate::telemetry::listing::listed;
 use verdicts::{Candidate, Motion};
 
-/// The source's ends must stand still for this many looks, a second apart.
+/// The source's end offsets must stay unchanged for this many checks, one second apart.
 const LOOKS: u32 = 3;
 
 struct Attempt<'a> {
@@ -47,7 +48,7 @@ struct Attempt<'a> {
     frozen: Phase,
 }
 
-/// Makes one attempt.
+/// Makes one attempt at a promotion.
 pub(super) async fn promote(
     local: &Local,
     name: &str,
@@ -80,7 +81,8 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
         !sync.is_standby || attempt.is_whole,
         "a standby is promoted as a whole: leave out --topic"
     );
-    // A dry run of a standby does what its next sync would do anyway, because otherwise it would stumble over a deleted topic.
+    // On a standby, a dry run really makes the changes that the next sync would make anyway.
+    // Otherwise it would fail on a topic that the source has deleted.
     sync.is_dry_run = dry_run && !sync.is_standby;
     let mut metadata = sync.source.metadata(None).await.map_err(|error| {
         anyhow!(
@@ -94,7 +96,8 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
     }
     sync.check_origin(&mut metadata).await?;
     sync.access(&metadata).await?;
-    // The ACLs are copied once more at the end, with the same notes.
+    // Discard the notes so far, because the ACLs are copied again at the end and produce the same
+    // notes.
     sync.status = SyncStatus {
         synced_at_ms: Some(clock::wall().as_millis()),
         ..SyncStatus::default()
@@ -276,7 +279,7 @@ impl<'a> Attempt<'a> {
         })
     }
 
-    /// Whether an earlier attempt has stored all that this one would.
+    /// Whether an earlier attempt has already stored this whole promotion.
     fn is_repeat(&self) -> Result<bool> {
         Ok(self.names.is_empty()
             && (!self.is_whole
@@ -330,7 +333,8 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    /// The dry run for a standby. A switch makes the source read-only only afterwards, so writes and a lag are no obstacles.
+    /// Performs the dry run for a standby. It tolerates writes and lag, because a switch makes the
+    /// source read-only only after the dry run.
     async fn rehearse(&self, metadata: &Metadata, mut sync: Syncer<'_>) -> Result<Receipt> {
         let gathered = self
             .local
@@ -369,7 +373,8 @@ impl<'a> Attempt<'a> {
         topics
     }
 
-    /// The source may have got a topic since the first check, and a log may have lost records.
+    /// Repeats the checks after the freeze. Since the first check, the source may have created a
+    /// topic, and a local log may have lost records.
     async fn check_frozen(&self, sync: &mut Syncer<'_>) -> Result<()> {
         let (metadata, image) = (sync.source.metadata(None).await?, self.local.image());
         let wanted = topics::wanted(
@@ -398,7 +403,7 @@ impl<'a> Attempt<'a> {
         Gaps::of(&topics, &sync.status).check()
     }
 
-    /// Where the logs end at this moment.
+    /// Returns the promotions at the current log end offsets, without freezing the topics.
     fn preview(&self, gathered: &Gathered) -> Result<Endings> {
         let image = self.local.image();
         let topics = topics_of(&image, self.mirror)
@@ -470,11 +475,13 @@ impl<'a> Attempt<'a> {
         self.local.update(self.mirror, &mut decide).await
     }
 
-    /// Returns once the chosen topics accept writes. The receipt of a repeated order lists what the first one has promoted.
+    /// Returns once the chosen topics accept writes. If the order is a repetition, the receipt
+    /// lists the topics that the first order has promoted.
     async fn finish(&self, chosen: &[String], status: SyncStatus) -> Result<Receipt> {
         aborts::finish(self.local, self.mirror, Duration::ZERO).await?;
         let deadline = Instant::now() + SETTLE_WITHIN;
-        // A leader that has not heard of the promotion would refuse a producer for good.
+        // Wait for all leaders, because one that has not applied the promotion would reject a
+        // producer with a non-retriable error.
         while self
             .local
             .gather(Some(self.mirror), Scope::Broker)

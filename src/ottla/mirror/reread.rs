@@ -1,4 +1,5 @@
-//! Reads offsets at the source that the copy has already passed, outside of any fetch session.
+//! Reads the source's log outside of any fetch session, usually at offsets that the copy has
+//! already passed.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use crate::wire::Uuid;
 use crate::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use crate::wire::records::Records;
 
-/// A source answers without records while it enforces a quota, or loads them from its object store.
+/// A read needs retries, because a source returns no records while it enforces a quota or loads
+/// them from its object store.
 const ATTEMPTS_MAX: usize = 6;
 
 /// The source's leader of a partition, in one leader epoch.

@@ -33,10 +33,10 @@ use judge::{Aftermath, Counterpart, Fate, Pairing, Tail};
 /// The phase of a topic between the start of its reversal and the cut.
 pub(super) const REVERSING: Phase = Phase::Frozen(0);
 
-/// What happens to the local topics, by name.
+/// The actions of a reversal for the local topics, by topic name.
 #[derive(Default)]
 pub(super) struct Plan {
-    /// The first states of the topics that are cut in place.
+    /// The initial states of the topics that are cut in place.
     pub(super) states: BTreeMap<String, MirroredTopic>,
     pub(super) kept: BTreeMap<String, TopicId>,
     pub(super) receipts: BTreeMap<String, TopicReceipt>,
@@ -46,7 +46,8 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// With `before_promotion`, it assumes a planned promotion of the topics that the source still mirrors.
+    /// Plans a reversal. With `before_promotion`, the plan assumes a planned promotion of the
+    /// topics that the source still mirrors.
     pub(super) async fn make(
         sync: &mut Syncer<'_>,
         metadata: &Metadata,
@@ -124,7 +125,7 @@ impl Plan {
             plan.add(sync, pair, &survey)?;
         }
         plan.shared_ends = survey.shared_ends;
-        // Members are no obstacle for a standby, whose coordinators remove them.
+        // A standby skips this check, because its coordinators remove the members of its groups.
         if !sync.is_standby {
             groups::rewind(local, &cuts(&plan.states), true).await?;
         }
@@ -261,7 +262,8 @@ impl Plan {
             .map(|(key, log)| (key.clone(), *log.start()))
             .filter(|(_, start)| *start > Offset::ZERO)
             .collect_tree();
-        // The source may be gone for good, and the sync finds a missing start too.
+        // Ignore errors: the source may be gone permanently, and the sync also detects a missing
+        // start.
         let early_there = sync.retained_at_source(&starts).await.unwrap_or_default();
         let has_tiers = topics_of(&image, name)
             .values()
@@ -316,7 +318,7 @@ impl Plan {
     }
 }
 
-/// Removes the reversals that are over from the states of the mirror's topics.
+/// Removes finished reversals from the states of the mirror's topics.
 pub(super) async fn forget_finished(local: &Local, name: &str, gathered: &Gathered) -> Result<()> {
     let forget =
         |topic: &TopicImage, state: &mut MirroredTopic| {
@@ -365,7 +367,8 @@ fn counterpart(source: Option<&Topic>, copy: Option<&TopicStatus>) -> Counterpar
     }
 }
 
-/// A topic from a backup has a promotion too, but with unrelated epochs.
+/// Returns the first epoch of the local topic's promotion, if one of the two topics is a copy of
+/// the other. A topic from a backup has a promotion too, but its epochs are unrelated.
 fn promoted_here_in(
     image: &MetadataImage,
     own: &TopicImage,
@@ -402,7 +405,7 @@ fn receipt_of(own: &TopicImage) -> TopicReceipt {
     }
 }
 
-/// Where the partitions are cut that have records of their own.
+/// The offsets at which the partitions are cut, for those that have records that the source lacks.
 fn cuts(states: &BTreeMap<String, MirroredTopic>) -> Offsets {
     states
         .iter()

@@ -1,4 +1,4 @@
-//! What a mirror tells the operator about the schema registry.
+//! A mirror's notes for the operator about the schema registry.
 
 use anyhow::{Context as _, Result, ensure};
 use ottla_client::{At, Client, Isolation, Metadata};
@@ -14,7 +14,7 @@ use crate::metadata::schemas::TOPIC;
 
 const LISTED_MAX: usize = 100;
 
-/// Notes if the records arrive without their schemas.
+/// Adds a note if the mirror copies records but not the source's schema registry.
 pub(super) fn note_if_left_out(sync: &mut Syncer<'_>, source: &Metadata) {
     if source.topics.contains_key(TOPIC) && !sync.selection.has_topic(TOPIC) {
         sync.status.notes.push(
@@ -26,7 +26,7 @@ pub(super) fn note_if_left_out(sync: &mut Syncer<'_>, source: &Metadata) {
     }
 }
 
-/// Notes which schemas a reversal takes out of this cluster's registry.
+/// Adds notes that list the schemas that a reversal removes from this cluster's registry.
 pub(super) async fn note_reversal(sync: &mut Syncer<'_>, source: &Metadata) {
     let is_there = source.topics.contains_key(TOPIC);
     if sync.selection.has_topic(TOPIC) && sync.local.image().topics().by_name(TOPIC).is_some() {
@@ -69,7 +69,8 @@ async fn only_here(local: &mut Client, source: Option<&mut Client>) -> Result<Ve
     Ok(notes)
 }
 
-/// Reads the topic itself, because the mirror's user needs no rights on subjects and the registry may be an outside one.
+/// Reads the registry directly from its topic. That way the mirror's user needs no rights on
+/// subjects, and an external registry works too.
 async fn read(client: &mut Client) -> Result<Registry> {
     let key = TopicPartition::new(TOPIC, PartitionIndex::ZERO);
     let mut registry = Registry::default();

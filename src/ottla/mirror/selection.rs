@@ -15,18 +15,19 @@ const ANY_NAME: &str = ".*";
 
 #[derive(Default)]
 pub(super) struct Selection {
-    /// Whether it has the topics whose names begin with `__` even without a name or a pattern for them.
+    /// Whether topics whose names begin with `__` are selected even if no name or pattern matches
+    /// them.
     has_underscored: bool,
     names: BTreeSet<String>,
     patterns: Vec<Pattern>,
     excluded: Vec<Pattern>,
-    /// Every excluded name begins with one of these texts.
+    /// Every excluded name begins with one of these prefixes.
     excluded_starts: Vec<String>,
     groups: Vec<Pattern>,
 }
 
 impl Selection {
-    /// What a standby copies: all groups, and all topics except the coordinators' own.
+    /// The selection of a standby: all groups, and all topics except the coordinators' own.
     pub(super) fn everything() -> Self {
         Self {
             has_underscored: true,
@@ -76,7 +77,7 @@ impl Selection {
         Ok(selection)
     }
 
-    /// Whether the mirror is about the whole cluster, apart from the excluded topics.
+    /// Whether the mirror selects the whole cluster, apart from the excluded topics.
     fn is_everything(&self) -> bool {
         self.names.is_empty() && self.patterns.is_empty()
     }
@@ -89,7 +90,8 @@ impl Selection {
 
     /// Whether the mirror selects every topic that begins with `prefix`, apart from the excluded ones.
     pub(super) fn has_prefix(&self, prefix: &str) -> bool {
-        // No name has these characters, so a pattern matches them only if it takes any text there.
+        // No topic name contains this control character, so a pattern matches both test names only
+        // if it accepts any text after the prefix.
         let names =
             ["\u{1}".to_owned(), "\u{1}aZ0._-".repeat(40)].map(|rest| format!("{prefix}{rest}"));
         self.is_everything()
@@ -123,7 +125,7 @@ pub(crate) fn selects(options: &MirrorOptions, name: &str) -> bool {
     Selection::of(options).is_ok_and(|it| it.has_topic(name))
 }
 
-/// Why a mirror with these options cannot be a standby, with the flags that change that.
+/// Returns why a mirror with these options cannot be a standby, and the flags that would fix that.
 pub(super) fn obstacle_to_standby(options: &MirrorOptions) -> Option<String> {
     let has_any_name = |patterns: &[String]| patterns.iter().any(|it| it == ANY_NAME);
     let lists_topics = !options.topics.is_empty() || !options.patterns.is_empty();
@@ -160,7 +162,7 @@ pub(super) fn obstacle_to_standby(options: &MirrorOptions) -> Option<String> {
     ))
 }
 
-/// A text with which every match of the regular expression begins.
+/// Returns a literal prefix of every match of the regular expression.
 fn literal_start(pattern: &str) -> &str {
     let end = pattern
         .find(|it: char| !it.is_ascii_alphanumeric() && !"_-".contains(it))
@@ -198,7 +200,8 @@ fn compiled(texts: &[String]) -> Result<Vec<Pattern>> {
     texts.iter().map(compile).collect()
 }
 
-/// Whether an order that names these topics is about this one. An order without names is about all.
+/// Whether an order that lists the `chosen` topics applies to the topic `name`. An empty list means
+/// all topics.
 pub(super) fn is_chosen(chosen: &[String], name: &str) -> bool {
     chosen.is_empty() || chosen.iter().any(|it| it == name)
 }

@@ -29,18 +29,19 @@ pub(super) struct Setting {
     pub(super) key: String,
     pub(super) value: String,
     pub(super) is_override: bool,
-    /// For an override, the value that the topic would inherit at the source without it, if the source tells.
+    /// For an override, the value that the topic would otherwise inherit at the source, if the
+    /// source reports it.
     pub(super) overridden: Option<String>,
 }
 
-/// The value of the topic setting `key` that a value of the broker setting `synonym` stands for.
+/// Converts a value of the broker setting `synonym` to the unit of the topic setting `key`.
 pub(super) fn in_topic_unit(key: &str, synonym: &str, value: &str) -> Option<String> {
     let key = topic_keys::find(key)?;
     let synonym = key.synonyms.iter().find(|it| it.broker == synonym)?;
     key.key.normalise(&synonym.convert(value)).ok()
 }
 
-/// The settings of each topic, or why the source does not tell them.
+/// The settings of each topic, or the reason why the source did not return them.
 pub(super) type Described = BTreeMap<String, Result<Vec<Setting>, String>>;
 
 pub(super) fn value<'s>(settings: &'s [Setting], key: &str) -> Option<&'s String> {
@@ -57,10 +58,10 @@ pub(super) fn tombstones_last(settings: &[Setting]) -> Option<Duration> {
         .then(|| Duration::from_millis(millis))
 }
 
-/// What the choice depends on besides the source's settings.
+/// The local state that determines a topic's overrides, together with the source's settings.
 pub(super) struct Target<'a> {
     pub(super) image: &'a MetadataImage,
-    /// What a local topic inherits.
+    /// The defaults that a local topic inherits.
     pub(super) defaults: &'a Layers<'a>,
     /// The overrides of the local topic, if it exists.
     pub(super) own: Option<Overrides>,
@@ -75,11 +76,11 @@ pub(super) struct Choice {
     pub(super) notes: Vec<String>,
 }
 
-/// What becomes of one setting of the source.
+/// The decision about one of the source's settings.
 enum Verdict {
     /// The local topic gets an override with this value.
     Override(String),
-    /// The local topic needs nothing.
+    /// The local topic needs no override.
     Needless,
     Unsupported,
     NeedsUpgrade,
@@ -172,8 +173,9 @@ impl Target<'_> {
         Verdict::Needless
     }
 
-    /// Whether an override at the source, whose `value` the topic inherits here, may only stand in for this cluster's default. A mirror in
-    /// the other direction sets such overrides, and would set this one again. Copying it back would pin the default.
+    /// Whether an override at the source may exist only to reproduce this cluster's default. The
+    /// local topic already inherits its `value`. A mirror in the other direction sets such
+    /// overrides, and would set this one again. Copying it back would pin the default.
     fn may_stand_in(&self, setting: &Setting, value: &str) -> bool {
         let is_set_by_mirrors = INHERITED.contains(&setting.key.as_str());
         let inherits_so_far = self
@@ -206,7 +208,8 @@ impl Target<'_> {
         None
     }
 
-    /// The controller would refuse a total retention below the local one. With -2, the local retention is the total one.
+    /// Lowers a local retention that exceeds the total retention, because the controller would
+    /// reject it. The value -2 makes the local retention equal to the total one.
     fn fit_local_retention(&self, overrides: &mut Overrides) {
         for total in [
             topic_keys::RETENTION_MS.key.name,
@@ -224,7 +227,8 @@ impl Target<'_> {
     }
 }
 
-/// The throttles name brokers of the source, and the switches would stop the uploads or delete them.
+/// Whether a setting must not be copied. The lists of throttled replicas refer to the source's
+/// brokers, and the tiering flags would stop this cluster's uploads or delete them.
 fn is_only_for_source(setting: &Setting) -> bool {
     let Setting { key, value, .. } = setting;
     key.ends_with(".throttled.replicas")

@@ -1,4 +1,5 @@
-//! This cluster as the source of mirrors: what it tells them, and the orders that prepare it for a standby (decision 0052).
+//! This cluster as the source of mirrors: the information that it gives them, and the orders that
+//! prepare it for a standby (decision 0052).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -84,7 +85,7 @@ pub(super) async fn drawn_position(local: &Local) -> SourcePosition {
                 .get_or_insert_with(|| uuid::Uuid::new_v4().into_bytes());
             Ok(())
         };
-        // The next request tries again.
+        // Ignore a failure, because the next request tries again.
         let _ = timeout(DRAW_WITHIN, edit(local, &draw)).await;
     }
     position(&local.image())
@@ -106,7 +107,8 @@ fn position(image: &MetadataImage) -> SourcePosition {
 pub(super) async fn set_read_only(local: &Local, is_on: bool) -> Result<()> {
     let set = |image: &MetadataImage, site: &mut Site| {
         match image.read_only() {
-            // The flag would outlive the standby's promotion.
+            // A standby is already read-only. Do not set the flag, which would outlive the
+            // standby's promotion.
             Some(ReadOnly::Standby(_)) if is_on => {}
             Some(reason @ ReadOnly::Standby(_)) => bail!(reason),
             _ => site.is_read_only = is_on,
@@ -132,7 +134,8 @@ pub(super) async fn export_users(local: &Local, to: Option<&str>) -> Result<()> 
     }
     let set = |image: &MetadataImage, site: &mut Site| {
         match image.read_only() {
-            // A revocation must not wait. A standby copies this choice, so there it is made at the source.
+            // A read-only cluster allows a revocation, which must not wait. A standby copies this
+            // setting, so the operator has to change it at the source.
             Some(ReadOnly::Ordered) if to.is_none() => {}
             Some(reason) => bail!(reason),
             None => {}
@@ -160,7 +163,8 @@ async fn edit(
         Ok(edited)
     };
     local.update(NO_MIRROR, &mut decide).await?;
-    // This broker gets the controller's answer before it gets the change.
+    // Wait for the change, because the controller's response reaches this broker before the
+    // metadata update does.
     let mut versions = local.broker.metadata.versions();
     let is_applied =
         |_: &ImageVersion| decide(&local.image()).is_ok_and(|it| it == MirrorChange::default());
@@ -172,7 +176,7 @@ async fn edit(
 
 const NOT_APPLIED: &str = "the change is stored, but a broker has not applied it yet: run `ottla cluster health`, and try again";
 
-/// Returns once every live broker has this one's metadata.
+/// Returns once every live broker has reached this broker's metadata version.
 async fn applied_everywhere(local: &Local) -> Result<()> {
     let version = local.image().version().0;
     let deadline = Instant::now() + APPLY_WITHIN;

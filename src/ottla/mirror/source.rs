@@ -1,4 +1,5 @@
-//! What a mirror asks of its source, apart from records and groups. No request here changes anything there.
+//! A mirror's requests to its source, apart from those for records and groups. None of them changes
+//! anything at the source.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +47,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// The first request opens the first connection.
+    /// Does not connect. The first request opens the first connection.
     pub(super) fn of(broker: &Broker, mirror: &Mirror) -> Result<Self> {
         let addresses = mirror.options.source.iter().map(|it| {
             it.parse()
@@ -90,7 +91,8 @@ impl Source {
         Ok(metadata)
     }
 
-    /// The offsets that the leaders name at the first try, and why a leader could not be asked.
+    /// Asks the leaders for offsets once, without retries. Returns the offsets that they reported,
+    /// and an error if a leader could not be asked.
     pub(super) async fn offsets(
         &mut self,
         partitions: &[TopicPartition],
@@ -117,7 +119,7 @@ impl Source {
         )
     }
 
-    /// The values that somebody has given these settings of one of the source's brokers.
+    /// Returns the values of those `keys` that are set explicitly on one of the source's brokers.
     pub(super) async fn broker_settings(
         &mut self,
         keys: impl Iterator<Item = &'static str>,
@@ -183,7 +185,8 @@ impl Source {
         Ok(())
     }
 
-    /// Without Describe on the cluster, `ListGroups` silently leaves out the groups that the user may not describe.
+    /// Whether the mirror's user has Describe on the cluster. Without it, `ListGroups` silently
+    /// omits the groups that the user may not describe.
     pub(super) async fn lists_all_groups(&mut self) -> Result<bool> {
         let request = DescribeClusterRequest {
             include_cluster_authorized_operations: true,
@@ -204,7 +207,7 @@ impl Source {
         self.client.inventory().await.map_err(explained)
     }
 
-    /// Only a source that has an inventory tells this.
+    /// Only a source that provides an inventory supports this request.
     pub(super) async fn position(&mut self) -> Result<SourcePosition> {
         let request = DescribeMirrorsRequest {
             name: None,
@@ -216,7 +219,7 @@ impl Source {
         Ok(from_json(&response.mirrors)?)
     }
 
-    /// `None` if the source does not tell them.
+    /// Returns `None` if the source does not list its users.
     pub(super) async fn user_names(&mut self) -> Result<Option<Vec<String>>> {
         if !self.lists_all_groups().await? {
             return Ok(None);
@@ -366,7 +369,8 @@ impl Source {
     }
 }
 
-/// Whether a field of authorized operations has this one. A negative field says nothing.
+/// Whether a bit field of authorized operations includes `operation`. A negative field carries no
+/// information, and counts as allowing it.
 const fn allows(operations: i32, operation: Operation) -> bool {
     operations < 0 || operations & (1 << operation.code()) != 0
 }
@@ -386,7 +390,8 @@ pub(super) fn partitions_of(metadata: &Metadata, names: &[String]) -> Vec<TopicP
         .collect()
 }
 
-/// The client's own messages name the flags of the connection to this cluster, which would be the wrong way out here.
+/// Rewords a client error for the source. The client's own messages suggest the flags for
+/// connecting to this cluster, which would be the wrong advice here.
 pub(super) fn explained(error: ClientError) -> anyhow::Error {
     const FILE: &str = "in the file that you give to --source-config";
     match error {

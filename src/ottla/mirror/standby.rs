@@ -25,7 +25,7 @@ use crate::metadata::record::{Record, Resource};
 use crate::metadata::{MetadataImage, TopicId};
 use crate::security::principal;
 
-/// What a standby copies besides topics and groups.
+/// The source's state that a standby copies besides topics and groups.
 pub(super) struct Original {
     access: Access,
     /// `None` if the source does not export the users, or if they are known to be equal.
@@ -34,9 +34,9 @@ pub(super) struct Original {
     has_registry: bool,
 }
 
-/// What a mirror has read about the source's rights.
+/// The rights that a mirror has read from the source.
 pub(super) enum Rights {
-    /// An ordinary mirror chooses among them.
+    /// An ordinary mirror copies only some of the rights.
     Chosen(Access),
     Exact(Original),
 }
@@ -76,7 +76,8 @@ impl Syncer<'_> {
         Ok(())
     }
 
-    /// Two clusters that are each other's standby would both be read-only, and delete each other's topics.
+    /// Fails if the source is this cluster's standby. Two clusters that are each other's standby
+    /// would both be read-only, and delete each other's topics.
     pub(super) fn check_direction(&self) -> Result<()> {
         let image = self.local.image();
         let own_id = self.local.broker.cluster_id(&image);
@@ -91,7 +92,8 @@ impl Syncer<'_> {
         Ok(())
     }
 
-    /// Nothing stops the clients of a promoted standby's source, unless an operator or a switch has made it read-only.
+    /// Adds a note if the source of a promoted standby still accepts writes. It does so until an
+    /// operator or a switch makes it read-only.
     pub(super) fn note_writable_source(&mut self) {
         let is_writable = self
             .inventory
@@ -105,7 +107,8 @@ impl Syncer<'_> {
         }
     }
 
-    /// Adds the users to the ACLs and quotas. Every export is audited, so it asks for one only after a change.
+    /// Adds the users to the ACLs and quotas. The source audits every export of its users, so the
+    /// mirror requests one only after a change.
     async fn read_original(&mut self, access: Access) -> Result<Original> {
         let inventory = self.inventory.as_ref().context(NO_INVENTORY)?;
         let mut original = Original {
@@ -175,7 +178,8 @@ impl Syncer<'_> {
     /// Deletes the copies of deleted topics, and then copies the rights and the users.
     pub(super) async fn copy_exactly(&mut self, access: Access) -> Result<()> {
         let original = self.read_original(access).await?;
-        // A right that was just read may belong to a new topic with a deleted one's name.
+        // Refresh the inventory first, because a right that was just read may belong to a new topic
+        // that reuses a deleted topic's name.
         if !self
             .equal_to(&self.local.image(), &original)?
             .facts
@@ -222,7 +226,7 @@ impl Syncer<'_> {
         self.status.differences.extend(difference);
     }
 
-    /// The standing of a mirror that follows the source as it is now.
+    /// The standing of a mirror that accepts the source's current state.
     pub(super) fn fresh_standing(&self) -> Standing {
         Standing {
             is_standby: self.is_standby,
@@ -256,7 +260,8 @@ pub(super) fn keep(change: &mut MirrorChange, topics: &BTreeMap<String, TopicId>
     }
 }
 
-/// What a change that makes this cluster a standby takes from it.
+/// Describes the topics, rights and users that this cluster loses through a change that makes it a
+/// standby.
 pub(super) fn removals(change: &MirrorChange, name: &str, image: &MetadataImage) -> Vec<String> {
     let mut removing = MirrorChange::default();
     removing.addition.keep.clone_from(&change.addition.keep);

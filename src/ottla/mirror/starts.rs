@@ -72,7 +72,8 @@ pub(super) fn source_retention(described: &Described, topic: &str) -> Option<Dur
 }
 
 impl Syncer<'_> {
-    /// Notes the partitions that lack only expired records, and copies a topic again once it has lacked others for ten minutes.
+    /// Reports the partitions that lack only expired records. Copies a topic again once it has
+    /// lacked unexpired records for ten minutes.
     pub(super) async fn starts(&mut self, gathered: &Gathered) -> Result<()> {
         let image = self.local.image();
         let topics = topics_of(&image, self.name);

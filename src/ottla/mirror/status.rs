@@ -1,4 +1,5 @@
-//! What brokers tell each other about their partitions, and the status that is put together from it.
+//! The reports that brokers exchange about their partitions, and the status that is built from
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -28,11 +29,12 @@ pub(super) enum Scope {
     Cluster = 0,
     /// The [`BrokerReport`]s of the broker that is asked.
     Broker = 1,
-    /// The same with the partitions' producers.
+    /// Like `Broker`, but the reports include the partitions' producers.
     Producers = 2,
-    /// The id of the cluster's incarnation, for which another cluster's mirror asks.
+    /// The id of the cluster's incarnation. Mirrors in other clusters request it.
     Incarnation = 3,
-    /// How far the metadata have got. The values in between ask for the inventory and for the users.
+    /// The cluster's position in its metadata history. The codes 4 and 5 request the inventory and
+    /// the users.
     Position = 6,
 }
 
@@ -50,15 +52,15 @@ impl Scope {
     }
 }
 
-/// What one broker knows about one mirror.
+/// One broker's report about one mirror.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct BrokerReport {
     pub(crate) mirror: String,
-    /// The bytes of records that it has fetched.
+    /// The bytes of records that the broker has fetched.
     pub(crate) bytes: u64,
-    /// The partitions that it leads.
+    /// The partitions that the broker leads.
     pub(crate) partitions: Vec<PartitionReport>,
-    /// Only the broker that syncs the mirror has this, and the late writes.
+    /// Only the broker that syncs the mirror fills in this field and `late_writes`.
     pub(crate) sync: Option<SyncStatus>,
     pub(crate) late_writes: BTreeMap<String, Vec<OffsetRange>>,
 }
@@ -129,7 +131,8 @@ impl Gathered {
         all
     }
 
-    /// Each partition of a topic with the report of its current leader, if that has answered.
+    /// Pairs each partition of a topic with its current leader's report, if that leader has
+    /// answered.
     pub(super) fn about<'a>(
         &'a self,
         topic: &'a TopicImage,
@@ -161,7 +164,8 @@ impl Gathered {
         }
     }
 
-    /// Adds the offsets that the leaders have missed, and drops those of deleted topics.
+    /// Adds to `all` the ranges that the source deleted before the leaders copied them, and drops
+    /// the ranges of deleted topics.
     pub(super) fn add_missed(&self, image: &MetadataImage, all: &mut Vec<MissedRecords>) {
         for (&(topic, partition, _), report) in &self.partitions {
             let Some((first, last)) = report.missed else {
@@ -248,7 +252,8 @@ impl Gathered {
     pub(super) fn bounds<'a>(&'a self, topics: impl Iterator<Item = &'a TopicImage>) -> Bounds {
         let reports = topics.flat_map(|topic| self.about(topic));
         let bounds = reports.filter_map(|(index, report)| {
-            // The source's offsets may mean other records than a stopped partition has, and a waiting one may be about to stop.
+            // Omit stopped partitions, in which the source's offsets may refer to other records,
+            // and waiting ones, which may be about to stop.
             let PartitionReport { topic, status, .. } = report.filter(|it| {
                 !matches!(
                     it.status.state,
@@ -364,7 +369,8 @@ pub(super) fn set_aside(state: &MirroredTopic) -> Vec<OffsetRange> {
     ranges.collect()
 }
 
-/// What partitions with these `ends` have after the ends of a promotion.
+/// Returns the offset ranges from the `shared_ends` of a promotion to the partitions' `ends`,
+/// omitting empty ones.
 pub(super) fn beyond(
     shared_ends: &[i64],
     ends: impl Iterator<Item = (i32, i64)>,

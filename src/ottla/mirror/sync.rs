@@ -34,18 +34,20 @@ use crate::metadata::mirror::{
 };
 use crate::metadata::{MetadataImage, TopicId};
 
-/// The first pause after a round with a problem, or with offsets beyond the first copy of the records. It doubles up to the sync interval.
+/// The initial delay after a round that has a problem, or whose offsets are ahead of the first copy
+/// of the records. The delay doubles up to the sync interval.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The progress of a compacted topic is stored four times in each `delete.retention.ms`, but not more often than this.
 const STORE_EVERY_MIN: Duration = Duration::from_secs(5);
 
-/// A lane tries its source every two seconds.
+/// How long the sync waits for the lanes to connect. A lane retries its source at least every two
+/// seconds.
 const LANES_CONNECT_WITHIN: Duration = Duration::from_secs(5);
 
 /// The broker that carries out a forced promotion gets this long to abort the transactions itself.
 const ABORTS_OVERDUE: Duration = Duration::from_secs(30);
 
-/// What the last round has found.
+/// The results of the last round.
 #[derive(Clone, Default)]
 pub(super) struct Findings {
     pub(super) status: SyncStatus,
@@ -84,7 +86,8 @@ pub(super) async fn run(
             sync.status.hidden_topics = last_whole.hidden_topics;
         }
         sync.note(round);
-        // A forced promotion has to print what the last round found before the source failed.
+        // Keep the findings of the last complete round, because a forced promotion has to print
+        // them after the source has failed.
         for (now, earlier) in [
             (&mut sync.status.problems, &last_whole.problems),
             (&mut sync.status.notes, &last_whole.notes),
@@ -126,7 +129,7 @@ pub(super) async fn run(
     }
 }
 
-/// Compares one mirror with its source, and collects what it finds in `status`.
+/// Compares one mirror with its source, and collects the results in `status`.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct Syncer<'a> {
     pub(super) local: &'a Local,
@@ -136,19 +139,21 @@ pub(super) struct Syncer<'a> {
     pub(super) status: SyncStatus,
     pub(super) is_standby: bool,
     copies_groups: bool,
-    /// Whether the controller only checks the changes.
+    /// Whether the controller only validates the changes, without applying them.
     pub(super) is_dry_run: bool,
-    /// Whether offsets were once stored with all records that they rest on. Until then they may have been cut to the local logs.
+    /// Whether confirmed offsets have been stored at least once. Until then, the stored offsets may
+    /// have been clamped to the local logs.
     has_caught_up: bool,
-    /// The source's incarnation at the start of the comparison, if it tells one.
+    /// The source's incarnation at the start of the comparison, if the source reports one.
     pub(super) incarnation: Option<String>,
-    /// What the source has said about itself in this comparison, if it says anything.
+    /// The source's inventory in this comparison, if the source provides one.
     pub(super) inventory: Option<Inventory>,
-    /// The digests of the source's users and of the local ones, when they last differed in nothing that a standby copies.
+    /// The digests of the source's users and of the local users, as of the last comparison that
+    /// found nothing for the standby to copy.
     pub(super) settled_users: Option<(u64, u64)>,
-    /// What a mirror that is not stored yet knows about the passwords.
+    /// The password fingerprints of a new mirror that is not stored yet.
     pub(super) first_passwords: Option<Vec<PasswordPair>>,
-    /// Whether the last round has already waited in vain for the lanes.
+    /// Whether the last round gave up waiting for the lanes.
     has_awaited_lanes: bool,
     pub(super) lacks_start_since: BTreeMap<TopicId, Instant>,
     pub(super) memory: Memory,
@@ -168,7 +173,8 @@ impl<'a> Syncer<'a> {
         self.selection = Selection::everything();
     }
 
-    /// It ignores the kind of an existing mirror of this name.
+    /// Creates a syncer for an ordinary mirror, even if the existing mirror of this name is a
+    /// standby.
     pub(super) fn ordinary(local: &'a Local, name: &'a str, mirror: &Mirror) -> Result<Self> {
         let selection = Selection::of(&mirror.options)?;
         Ok(Self {
@@ -240,7 +246,8 @@ impl<'a> Syncer<'a> {
             check_resumable(&local.image(), self.name)?;
             self.await_lanes(&metadata).await?;
             let access = self.access(&metadata).await;
-            // A new topic must not exist before its Denies do.
+            // If the ACLs could not be copied, sync only the existing topics. A new topic must not
+            // exist before its Denies do.
             let known: Vec<_> = topics_of(&local.image(), self.name)
                 .into_keys()
                 .filter(|_| access.is_err())
@@ -272,7 +279,8 @@ impl<'a> Syncer<'a> {
         self.inventory.is_some() && self.local.image().supports(Feature::Standby)
     }
 
-    /// X8: otherwise only the logs show a contradiction, so the sync lets the leaders compare them before it copies any right.
+    /// X8: without a known position of the source, only the logs can show a contradiction. The sync
+    /// then waits for the leaders to compare their logs before it copies any right.
     async fn await_lanes(&mut self, source: &Metadata) -> Result<()> {
         if self.knows_position() {
             return Ok(());
@@ -330,7 +338,8 @@ impl<'a> Syncer<'a> {
         Ok(())
     }
 
-    /// Puts into the metadata what the next leaders of the partitions have to know.
+    /// Stores the partitions' stops and progress in the metadata, where their next leaders will
+    /// find them.
     async fn store_progress(&self, gathered: &Gathered) -> Result<()> {
         let (local, image) = (self.local, self.local.image());
         local
@@ -393,7 +402,8 @@ impl<'a> Syncer<'a> {
             metadata,
             &mut self.status,
         );
-        // One impossible topic must not hold up the others, so a refused change is halved.
+        // One rejected topic must not block the others, so a rejected change is split in half and
+        // each half is retried.
         let mut open = vec![&changes[..]];
         while let Some(changes) = open.pop() {
             match self.store_topics(changes).await {
@@ -473,7 +483,8 @@ impl<'a> Syncer<'a> {
              the old id: the ACLs and quotas stay as they are until you delete or promote the \
              topics"
         );
-        // A right on the name of a deleted topic is meant for its successor, and must not open the old records.
+        // An Allow on the name of a topic that the source has deleted is meant for a new topic of
+        // that name, and must not grant access to the old records.
         let is_for_successor = |acl: &Acl| {
             acl.permission == Permission::Allow
                 && acl.resource_type == ResourceType::Topic
@@ -528,7 +539,8 @@ impl<'a> Syncer<'a> {
         Ok(())
     }
 
-    /// The mirror is about to create those of the `wanted` topics that do not exist.
+    /// Describes the local state for copying ACLs. The `wanted` topics that do not exist yet count
+    /// as followed, because the mirror is about to create them.
     pub(super) fn here<'h>(&'h self, image: &'h MetadataImage, wanted: &'h [String]) -> Here<'h> {
         let own = topics_of(image, self.name);
         let names = |is_promoted| {

@@ -102,7 +102,7 @@ pub(super) fn is_same_topic(state: &MirroredTopic, source: &Topic) -> bool {
 /// A comparison of the source's topics with the local ones.
 pub(super) struct Comparison<'a> {
     pub(super) image: &'a MetadataImage,
-    /// What a local topic inherits.
+    /// The defaults that a local topic inherits.
     pub(super) defaults: Layers<'a>,
     pub(super) mirror: &'a str,
     pub(super) source: &'a Metadata,
@@ -110,7 +110,8 @@ pub(super) struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// The topics that differ. `plan` names the local topics that are taken over or replaced. What cannot be copied is added to `status`.
+    /// Returns the topics that differ. `plan` lists the local topics that are taken over or
+    /// replaced. Topics and settings that cannot be copied are reported in `status`.
     pub(super) fn changes(
         &self,
         described: &Described,

@@ -14,10 +14,12 @@ use crate::metadata::mirror::PasswordPair;
 use crate::metadata::record::Record;
 use crate::telemetry::listing::listed;
 
-/// The users of a cluster, each with a hash of its salts if the cluster tells it. Every new password comes with a new salt.
+/// The users of a cluster, each with a hash of its salts if the cluster reports one. Every new
+/// password comes with a new salt.
 pub(super) type Salts = BTreeMap<String, Option<u64>>;
 
-/// All credentials of a cluster, as it sends them to its standby. It is never shown (A3).
+/// All credentials of a cluster, in the form that it sends to its standby. They must never be
+/// displayed or logged (A3).
 #[derive(Serialize, Deserialize)]
 pub(super) struct Export {
     administrator: Option<String>,
@@ -50,7 +52,8 @@ impl Export {
         }
     }
 
-    /// It depends on the keys, so only a principal that may read those gets it.
+    /// Hashes the export. The digest depends on the keys, so only a principal that may read the
+    /// keys receives it.
     pub(super) fn digest(&self) -> u64 {
         let mut hasher = SipHasher13::new();
         self.administrator.hash(&mut hasher);
@@ -68,7 +71,8 @@ impl Export {
         hasher.finish()
     }
 
-    /// The facts that turn the users `here` into these. The brokers log in to each other as `own_user`, whose password stays local.
+    /// Returns the metadata records that make the users `here` equal to the exported ones. The
+    /// brokers log in to each other as `own_user`, whose password stays local.
     pub(super) fn facts(&self, here: &UsersImage, own_user: Option<&str>) -> Result<Vec<Record>> {
         let mut wanted = BTreeMap::new();
         for it in &self.credentials {
@@ -87,7 +91,8 @@ impl Export {
             wanted.entry((user.to_owned(), hash)).or_insert(None);
         }
         let mut facts = Vec::new();
-        // A user who gets the old administrator's name must not have that role for a moment.
+        // Change the administrator first, so that a copied user with the old administrator's name
+        // never has that role, even briefly.
         if self.administrator.as_deref() != here.administrator() {
             facts.push(Record::Administrator {
                 user: self.administrator.clone(),
@@ -108,7 +113,8 @@ impl Export {
     }
 }
 
-/// Other releases compute the same numbers, and mirrors store them.
+/// Hashes each user's salts. The hashes must not change between releases, because mirrors store
+/// them and other releases compute them too.
 pub(super) fn salts(users: &UsersImage) -> BTreeMap<String, u64> {
     let mut hashers = BTreeMap::<&str, SipHasher13>::new();
     for (user, _, credential) in users.iter() {
@@ -120,15 +126,16 @@ pub(super) fn salts(users: &UsersImage) -> BTreeMap<String, u64> {
     hashes.collect_tree()
 }
 
-/// What a mirror that does not copy the users can tell about them.
+/// The result of comparing the users, for a mirror that does not copy them.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Comparison {
     pub(super) differences: Vec<String>,
-    /// What to remember for the next comparison.
+    /// The password fingerprints to store for the next comparison.
     pub(super) pairs: Vec<PasswordPair>,
 }
 
-/// Two passwords cannot be compared, so a pair differs only if one of them has changed since the mirror `remembered` both.
+/// Compares the users of two clusters. Passwords cannot be compared directly, so a user's passwords
+/// count as different only if exactly one of them has changed since the `remembered` pair.
 pub(super) fn compare(
     there: &Salts,
     here: &BTreeMap<String, u64>,

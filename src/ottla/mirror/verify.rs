@@ -107,7 +107,7 @@ pub(super) async fn records(
             fetch(&mut source.client, &key, position, Isolation::ReadCommitted)
         );
         let Some((here, there)) = here.context(HERE)?.zip(there.map_err(explained)?) else {
-            // Retention has passed the offset, or one log ends before the other starts.
+            // Retention has deleted the offset, or one log ends before the other starts.
             compared.is_at_end = true;
             break;
         };
@@ -128,7 +128,8 @@ pub(super) async fn records(
         }
     }
     if state.promotion().is_some() {
-        // Later records of either cluster may have replaced any of these.
+        // After a promotion, later records in either cluster may have replaced any of these by
+        // compaction.
         compared.keyed.clear();
     }
     Ok(Receipt {

@@ -9,7 +9,7 @@ use crate::metadata::image::QuotasImage;
 use crate::metadata::mirror::MirrorHistory;
 use crate::metadata::quota::QuotaValue;
 
-/// The quotas that the mirror should own, and what an operator should know about the others.
+/// The quotas that the mirror should own, and notes for the operator about the others.
 #[derive(Default)]
 pub(super) struct Choice {
     pub(super) owned: Vec<Quota>,
@@ -18,13 +18,13 @@ pub(super) struct Choice {
     pub(super) notes: Vec<String>,
 }
 
-/// What is known about one quota of the source.
+/// The inputs of the decision about one of the source's quotas.
 struct Facts {
     at_source: QuotaValue,
     here: Option<QuotaValue>,
     /// The value that the mirror has set last.
     copied: Option<QuotaValue>,
-    /// Whether a reversed mirror finds this quota at its source for the first time.
+    /// Whether the mirror is a reversal, and sees this quota at its source for the first time.
     is_new_to_reversal: bool,
 }
 
@@ -45,7 +45,8 @@ impl Facts {
         if self.here != Some(self.at_source) {
             return Verdict::LocalAndDifferent;
         }
-        // As with ACLs, a reversal below feature level 16 may have taken over nothing.
+        // Take the quota over now. As with ACLs, a reversal below feature level 16 may not have
+        // taken over any quotas.
         if self.is_new_to_reversal {
             return Verdict::Follows;
         }
@@ -53,7 +54,7 @@ impl Facts {
     }
 }
 
-/// Decides one sync. `owned` are the quotas that the mirror has set so far.
+/// Chooses the quotas for one sync. `owned` lists the quotas that the mirror has set so far.
 pub(super) fn choose(
     source: &[Quota],
     existing: &QuotasImage,

@@ -1,4 +1,5 @@
-//! Mirrors of rights without nodes. A cluster is a metadata image, to which the decisions are applied as the controller does it.
+//! Tests the mirroring of ACLs and quotas without running nodes. Each cluster is a metadata image,
+//! and the tests apply the decisions to it as the controller would.
 
 mod copying;
 mod drills;
@@ -16,8 +17,8 @@ use crate::mirror::selection::tests::options;
 
 const NAME: &str = "m";
 
-/// Reads `Allow bob Read orders`, which a host may follow. A name that ends in `*` is a prefix. `group:NAME`, `txn:NAME` and `cluster` are
-/// resources of other types.
+/// Parses an ACL such as `Allow bob Read orders`, optionally followed by a host. A name that ends
+/// in `*` is a prefix. `group:NAME`, `txn:NAME` and `cluster` name resources other than topics.
 fn acl(text: &str) -> Acl {
     let words: Vec<_> = text.split_whitespace().collect();
     let (resource_type, name) = match words[3].split_once(':') {
@@ -43,7 +44,7 @@ fn acl(text: &str) -> Acl {
     }
 }
 
-/// Reads ACLs with commas between them.
+/// Parses a comma-separated list of ACLs.
 fn acls(text: &str) -> impl Iterator<Item = Acl> {
     text.split_terminator(',').map(acl)
 }
@@ -96,7 +97,7 @@ impl Cluster {
         }
     }
 
-    /// An operator who adds or removes an ACL takes it away from the mirror.
+    /// Adds or removes an ACL as an operator would. The mirror then no longer owns that ACL.
     fn set(&mut self, acl: Acl, is_present: bool) {
         if self.image.mirrors().find(NAME).is_some() {
             let mut mirror = self.mirror();
@@ -151,7 +152,7 @@ impl Cluster {
         self.store(&mirror, &history);
     }
 
-    /// Creates the selected topics, and stores what `decide` makes of the mirror and its history.
+    /// Creates the selected topics, lets `decide` edit the mirror and its history, and stores both.
     fn decide(
         &mut self,
         source: &Self,
@@ -246,7 +247,7 @@ impl Cluster {
         notes.join("\n")
     }
 
-    /// A planned switch, after which this cluster is the active one.
+    /// Performs a planned switch, after which this cluster is the active one.
     fn take_over(&mut self, active: &mut Self, flags: &str) {
         self.sync(active);
         self.promote();

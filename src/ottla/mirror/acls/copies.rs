@@ -1,4 +1,4 @@
-//! Decides what becomes of one ACL of the source.
+//! Decides whether and in which form one of the source's ACLs is copied.
 
 use super::Reach;
 use super::patterns::{covers_any, has_name_with_prefix, implying, limit, literals, prefix_of};
@@ -8,22 +8,25 @@ use crate::metadata::schemas::{self, is_about_subjects};
 use crate::security::principal::EVERYBODY;
 
 pub(super) enum Verdict {
-    /// It applies here as it is.
+    /// The ACL applies here unchanged.
     Whole,
-    /// It reaches too far, but this cluster had it before the mirror took it over.
+    /// The ACL covers more than the mirrored topics. It stays, because this cluster had it before
+    /// the mirror took it over.
     Inherited,
-    /// It reaches too far, and these narrower ACLs replace it.
+    /// The ACL covers more than the mirrored topics, so these narrower ACLs replace it.
     Narrowed(Vec<Acl>),
-    /// It reaches too far, and no part of it is about the mirrored topics.
+    /// The ACL is too broad, and no part of it can be narrowed to the mirrored topics.
     TooWide,
-    /// It names one topic that the mirror does not follow.
+    /// The ACL names a single topic that the mirror does not follow.
     Unrelated,
-    /// It stops the source's producers before a promotion. Only these copies, which the mirror already has, apply here.
+    /// The ACL blocks the source's producers before a promotion. Only the listed copies, which the
+    /// mirror already owns, apply here.
     Fence(Vec<Acl>),
 }
 
 impl Verdict {
-    /// The end of a sentence about the ACL, if an operator should know about the verdict.
+    /// The text that follows the ACL in a note for the operator, or `None` if the verdict needs no
+    /// note.
     pub(super) const fn reason(&self) -> Option<&'static str> {
         match self {
             Self::Whole | Self::Unrelated => None,
@@ -94,7 +97,7 @@ impl Reach<'_> {
         Verdict::TooWide
     }
 
-    /// Whether an ACL keeps producers on every host away from something that the mirror copies.
+    /// Whether the ACL denies writes from every host to a resource that the mirror copies.
     pub(super) fn stops_producers(&self, acl: &Acl) -> bool {
         let is_for_every_host = acl.host == WILDCARD;
         acl.permission == Permission::Deny
@@ -118,7 +121,9 @@ impl Reach<'_> {
             || !rights.any(|it| includes_writing(it) && limit(acl, it).is_some())
     }
 
-    /// A literal ACL for each mirrored topic. A Deny also covers all that the `allows` grant (X5), unless that changes a promoted topic.
+    /// Returns a literal ACL for each mirrored topic that `acl` covers. A narrowed Deny must also
+    /// still limit each of the `allows` (X5), unless that would change the rights on a promoted
+    /// topic.
     fn narrowed(&self, acl: &Acl, allows: &[Acl]) -> Vec<Acl> {
         let mut copies: Vec<_> = literals(acl, self.followed).collect();
         if acl.permission == Permission::Deny {
@@ -140,7 +145,7 @@ impl Reach<'_> {
 
     /// Whether an ACL covers only what the mirror copies.
     fn is_within(&self, acl: &Acl) -> bool {
-        // An ACL of the schema registry goes wherever the registry's topic goes.
+        // An ACL on schema registry subjects is copied only if the registry's topic is mirrored.
         if is_about_subjects(acl) {
             return self.has_topic(schemas::TOPIC);
         }
@@ -162,7 +167,9 @@ impl Reach<'_> {
         self.followed.contains(name) || (self.selection.has_topic(name) && !is_taken)
     }
 
-    /// Whether every topic that can begin with `prefix` is the mirror's. A promoted topic keeps an `acl` that was copied earlier.
+    /// Whether the mirror covers every present and future topic that starts with `prefix`. A
+    /// promoted topic is no obstacle if the mirror has already copied `acl`, because the topic
+    /// keeps that ACL.
     fn has_all_topics(&self, prefix: &str, acl: &Acl) -> bool {
         let selects_all =
             self.selection.has_prefix(prefix) && !self.selection.may_exclude_prefix(prefix);

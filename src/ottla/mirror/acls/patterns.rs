@@ -5,7 +5,7 @@ use crate::metadata::acl::{Acl, PatternType, Permission, ResourceType, WILDCARD}
 use crate::metadata::image::AclsImage;
 use crate::security::principal::EVERYBODY;
 
-/// The start of all names that an ACL covers, or `None` if it covers one name.
+/// The common prefix of all names that the ACL covers, or `None` if it covers a single name.
 pub(super) fn prefix_of(acl: &Acl) -> Option<&str> {
     match acl.pattern_type {
         PatternType::Prefixed => Some(&acl.name),
@@ -18,7 +18,7 @@ pub(super) fn has_name_with_prefix(names: &Names<'_>, prefix: &str) -> bool {
     first.is_some_and(|it| it.starts_with(prefix))
 }
 
-/// The same rule for each of the `topics` that an ACL covers.
+/// Returns a literal ACL with the same rule for each of the `topics` that `acl` covers.
 pub(super) fn literals<'a>(acl: &'a Acl, topics: &'a Names<'a>) -> impl Iterator<Item = Acl> {
     let start = prefix_of(acl).unwrap_or(&acl.name);
     let covered = topics
@@ -43,7 +43,7 @@ fn contains(outer: &Acl, inner: &Acl) -> bool {
     }
 }
 
-/// Those of `all` that are the same rule as `acl`, for its names or for more.
+/// Returns the ACLs in `all` that have the same rule as `acl`, and cover at least the same names.
 pub(super) fn implying<'a>(all: &'a AclsImage, acl: &'a Acl) -> impl Iterator<Item = &'a Acl> {
     let covering = all.covering(acl.resource_type, &acl.name).flatten();
     covering.filter(|it| {

@@ -1,6 +1,7 @@
-//! Decides what remains of a mirror's ACL for which the source gives no reason any more.
+//! Decides which parts of a mirror's ACL remain once no ACL at the source justifies it.
 //!
-//! The source cannot change the rights of an application that has moved, and cannot lift a Deny from a local topic.
+//! The source cannot change the rights of an application that has moved to this cluster, and cannot
+//! lift a Deny from a local topic.
 
 use std::collections::BTreeSet;
 
@@ -14,16 +15,18 @@ use crate::metadata::schemas::{self, is_about_subjects};
 use crate::security::principal::EVERYBODY;
 
 pub(super) enum Remains {
-    /// A reversal took over this wildcard or prefix, which the source has only as literal ACLs. It has revoked none of them.
+    /// A reversal took over this wildcard or prefix ACL. The source has it only as literal ACLs,
+    /// and has revoked none of them.
     Unrevoked,
-    /// An application with a promoted topic may need it.
+    /// The ACL stays, because an application that uses a promoted topic may need it.
     Moved,
-    /// It is removed, except for these ACLs on topics that do not follow the source.
+    /// The ACL is removed, except for these parts, which cover topics that do not follow the
+    /// source.
     Parts(Vec<Acl>),
 }
 
 impl Remains {
-    /// What an operator should know about the verdict on `acl`.
+    /// The note for the operator about the verdict on `acl`, if it needs one.
     pub(super) fn note(&self, acl: &Acl) -> Option<String> {
         match self {
             Self::Unrevoked => Some(format!(
@@ -47,11 +50,11 @@ impl Remains {
     }
 }
 
-/// The facts that decide about every ACL that is no longer copied.
+/// The inputs of the decision about each ACL that is no longer copied.
 pub(super) struct Removal<'a> {
     reach: &'a Reach<'a>,
     source: AclsImage,
-    /// What both clusters had at the last sync.
+    /// The ACLs that both clusters had at the last sync.
     shared: AclsImage,
     /// The users who have a right on a promoted topic.
     moved: Names<'a>,
@@ -98,7 +101,9 @@ impl<'a> Removal<'a> {
         Remains::Parts(parts)
     }
 
-    /// A removal needs evidence (decision 0048). A topic on which the source has never had the rule proves nothing.
+    /// Whether the source had this rule on a mirrored topic and has removed it. A removal needs
+    /// such evidence (decision 0048), so a topic on which the source never had the rule does not
+    /// count.
     fn has_revoked_part_of(&self, acl: &Acl) -> bool {
         literals(acl, self.reach.followed).any(|part| {
             let source_had_it = implying(&self.shared, &part).next().is_some();

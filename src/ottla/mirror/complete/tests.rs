@@ -1,4 +1,4 @@
-//! When a copy counts as complete, without nodes.
+//! Tests when a copy counts as complete, without running nodes.
 
 use super::*;
 use crate::mirror::promote::verdicts::tests::promotion;

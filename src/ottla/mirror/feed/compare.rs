@@ -18,7 +18,8 @@ use crate::replica::ReplicaKey;
 use crate::wire::error_code::ErrorCode;
 
 impl Task {
-    /// Decides about as many of these partitions as one answer allows. The next round looks at all of them again.
+    /// Compares as many of these partitions as fit in one response. The next round visits all of
+    /// them again.
     pub(super) async fn compare(&mut self, keys: &[ReplicaKey]) -> Result<()> {
         for key in keys {
             self.feed.look_again(*key);
@@ -70,7 +71,8 @@ impl Task {
         Ok(())
     }
 
-    /// Returns the lanes that have a batch to compare, and decides about the others.
+    /// Returns the lanes that have a last batch to compare, each with that batch's header. A lane
+    /// without such a batch continues, and a lane that cannot read it waits.
     async fn last_batches(&mut self, keys: &[ReplicaKey]) -> Result<Vec<(Rc<Lane>, BatchHeader)>> {
         let mut lanes = Vec::new();
         let mut logs = Vec::new();
@@ -100,20 +102,23 @@ impl Task {
         Ok(batches)
     }
 
-    /// A lane may have been given another route during a read.
+    /// Whether the lane still waits for this feed's comparison. It may have been rerouted during a
+    /// read.
     fn is_comparing(&self, lane: &Lane) -> bool {
         self.own(lane.replica.key()).is_some() && lane.stage() == Stage::Comparing
     }
 
     fn agree(&mut self, lane: &Lane) {
         lane.agree();
-        // The session has told the source's offsets before they could be believed, and only a new one repeats them.
+        // The source sent its offsets before the lane could trust them, and repeats them only in a
+        // new session.
         self.session.reset();
         self.wait.reset();
     }
 }
 
-/// `None` if the disk has no such batch, because it was deleted, lost or moved to the object store.
+/// Returns the header of the log's last batch, or `None` if that batch was deleted, lost or moved
+/// to the object store.
 fn last_batch(log: &LogView) -> Result<Option<BatchHeader>, ReadError> {
     let end = log.log_end();
     if log.log_start() == end {

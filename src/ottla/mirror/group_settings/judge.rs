@@ -1,6 +1,7 @@
 //! Decides whether one setting of a group follows the source. Pure.
 
-/// What a mirror knows about one key of one group. A value is `None` where the key is not set.
+/// The inputs of the decision about one key of one group. A value is `None` where the key is not
+/// set.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts<'a> {
     pub(super) there: Option<&'a str>,
@@ -25,7 +26,8 @@ pub(super) enum Verdict {
 pub(super) enum Reason {
     #[error("this cluster keeps its own value")]
     OwnValue,
-    /// The group's members could write to that topic by rejecting jobs.
+    /// The dead-letter topic is not mirrored, and the group's members could write to it by
+    /// rejecting jobs.
     #[error("the mirror does not copy that topic")]
     ForeignTopic,
 }

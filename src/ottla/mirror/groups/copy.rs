@@ -27,12 +27,13 @@ use crate::wire::error_code::ErrorCode;
 struct Leftovers {
     ahead: Vec<String>,
     with_members: Vec<String>,
-    /// By reason.
+    /// The names of the groups that failed, by reason.
     failed: BTreeMap<String, Vec<String>>,
 }
 
 impl Groups {
-    /// Stores these groups' offsets in this cluster, where they differ. A standby also deletes what the source lacks.
+    /// Stores these groups' offsets in this cluster, where they differ. A standby also deletes the
+    /// groups and offsets that the source lacks.
     pub(in crate::mirror) async fn copy(
         &self,
         sync: &mut Syncer<'_>,
@@ -133,7 +134,8 @@ impl Groups {
         Ok(())
     }
 
-    /// Names the queues whose finished jobs would run again. `ends` has the source's end offsets.
+    /// Reports the queues whose finished jobs would run again after a promotion. `ends` has the
+    /// source's end offsets.
     pub(super) fn name_repeats(&self, sync: &mut Syncer<'_>, ends: &Offsets) {
         let stores_progress = sync.local.image().supports(Feature::Standby);
         for (name, group) in &self.0 {
@@ -183,7 +185,8 @@ async fn apply(
     requests::delete_offsets(client, name, there, &changes.deletions).await
 }
 
-/// Deletes a local group that the source has not listed. No broker lists a group while its coordinator moves, so it asks by name first.
+/// Deletes a local group that the source has not listed. First asks the source for the group by
+/// name, because no broker lists a group while its coordinator moves.
 async fn delete_if_gone(
     sync: &mut Syncer<'_>,
     client: &mut Client,
@@ -208,7 +211,8 @@ async fn delete_if_gone(
     if occasion == Occasion::DryRun {
         return Ok(Ok(()));
     }
-    // A source that was rebuilt since the start of the sync lacks every group.
+    // Do not delete the group if the source was rebuilt during this sync, because such a source
+    // lacks every group.
     sync.confirm_origin().await?;
     let deleted = requests::delete_group(client, name).await?;
     if deleted.is_ok() {

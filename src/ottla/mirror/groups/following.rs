@@ -1,4 +1,5 @@
-//! What each sync does with the source's groups: it reads them with the ends of the logs, and stores the set that `pending` chooses.
+//! Copies the groups' offsets in each sync. The sync reads the source's groups and log end offsets,
+//! and stores the set of offsets that `pending` chooses.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -25,20 +26,22 @@ use crate::mirror::sync::Syncer;
 use crate::mirror::topics::{self, is_same_topic};
 use crate::telemetry::listing::listed;
 
-/// A copy that keeps up needs a moment for the latest records. The sync looks again after these pauses, in milliseconds.
+/// Even a copy that keeps up needs a moment for the latest records. The sync checks the logs again
+/// after each of these pauses, in milliseconds.
 const PAUSES_MS: [u64; 3] = [50, 200, 750];
 
 /// The source's groups at one moment.
 struct Reading {
     groups: Groups,
-    /// The source's topics just afterwards. A topic that was deleted meanwhile has taken its offsets along.
+    /// The source's topics, read just after the groups. If a topic was deleted in between, its
+    /// offsets were deleted with it.
     metadata: Metadata,
     goals: Goals,
     incarnation: Option<String>,
     at: Instant,
 }
 
-/// A reading that waits for the copy.
+/// A reading whose offsets are not stored yet, because the copy still lacks records.
 struct Pending {
     reading: Rc<Reading>,
     /// The local logs at the last sync.
@@ -46,7 +49,7 @@ struct Pending {
     stalled_since: Option<Instant>,
 }
 
-/// What one sync has to know about the last one.
+/// The state that one sync passes on to the next.
 #[derive(Default)]
 pub(in crate::mirror) struct Memory {
     /// Each group of the source as it was last copied.
@@ -58,7 +61,8 @@ pub(in crate::mirror) struct Memory {
 }
 
 impl Memory {
-    /// Whether the copy had all records that the stored offsets rest on. `None` until this sync has stored any.
+    /// Whether the copy had all records that the stored offsets depend on. `None` until this sync
+    /// task has stored offsets.
     pub(in crate::mirror) const fn is_confirmed(&self) -> Option<bool> {
         self.is_confirmed
     }
@@ -68,7 +72,8 @@ impl Pending {
     fn look(&mut self, latest: &Goals, logs: &Logs) -> Waiting {
         let goals = &self.reading.goals;
         let awaited = pending::lacking(goals, latest, &self.logs);
-        // The time counts from a look, because the source may have been unreachable before it.
+        // Measure a stall from the check that first finds it, because the source may have been
+        // unreachable before that check.
         if pending::has_advanced(&awaited, &self.logs, logs) {
             self.stalled_since = None;
         } else {
@@ -126,7 +131,7 @@ impl Reading {
         pending::cover(&self.lacking(logs), logs)
     }
 
-    /// Whether the local topic is a copy of the one that had this name.
+    /// Whether the local topic is a copy of the source topic that had this name at the reading.
     fn knows(&self, topic: &TopicImage, state: &MirroredTopic) -> bool {
         let source = self.metadata.topics.get(&**topic.name());
         source.is_some_and(|it| is_same_topic(state, it))
@@ -164,7 +169,8 @@ pub(in crate::mirror) async fn follow(sync: &mut Syncer<'_>, groups: Groups) -> 
         gathered.bounds(known.map(|(topic, _)| *topic))
     };
     latest.groups.check(&bounds_of(&latest), &mut sync.status);
-    // While offsets wait, the last ones are stored again, so that they do not expire and their problems stay in the status.
+    // While newer offsets are pending, store the previous ones again, so that they do not expire
+    // and their problems stay in the status.
     let Some(reading) = sync.memory.stored.clone() else {
         return Ok(());
     };
@@ -178,7 +184,7 @@ pub(in crate::mirror) async fn follow(sync: &mut Syncer<'_>, groups: Groups) -> 
     {
         return Ok(());
     }
-    // Once a promotion has begun, these offsets could overwrite newer ones.
+    // Stop copying as soon as a promotion begins, because these offsets could overwrite newer ones.
     let promoted = versions.wait_for(|_| {
         let now = local.image();
         let has_left = |topic: &TopicImage| {
@@ -205,7 +211,7 @@ pub(in crate::mirror) async fn follow(sync: &mut Syncer<'_>, groups: Groups) -> 
     Ok(())
 }
 
-/// Puts the reading that is due into `Memory::stored`, and returns whether it is confirmed.
+/// Chooses the reading to store and puts it into `Memory::stored`. Returns whether it is confirmed.
 fn take_turn(sync: &mut Syncer<'_>, latest: &Rc<Reading>, logs: Logs, present: Present) -> bool {
     let memory = &mut sync.memory;
     let is_outdated = |it: &Reading| it.incarnation != latest.incarnation;
@@ -249,7 +255,7 @@ fn take_turn(sync: &mut Syncer<'_>, latest: &Rc<Reading>, logs: Logs, present: P
 }
 
 async fn present(sync: &Syncer<'_>, latest: &Reading, logs: &Logs) -> Result<Present> {
-    // Only offsets that would have to wait need this request.
+    // Read the local groups only if the latest offsets would otherwise have to wait.
     if latest.cover(logs) == Cover::Behind {
         let here = Groups::read_local(&mut sync.local.client(), &|_| true).await?;
         let mut groups = latest.groups.0.iter();
@@ -263,7 +269,7 @@ async fn present(sync: &Syncer<'_>, latest: &Reading, logs: &Logs) -> Result<Pre
     })
 }
 
-/// The local topics that copy those of the reading.
+/// The local topics that are copies of the reading's topics, and still follow the source.
 fn copies_of<'i>(
     image: &'i MetadataImage,
     mirror: &'i str,

@@ -11,14 +11,15 @@ use crate::mirror::partition::{Offsets, TopicPartition};
 use crate::telemetry::listing::listed;
 use crate::wire::error_code::ErrorCode;
 
-/// Who else may have stored this cluster's offsets.
+/// The kind of mirror, which determines whether consumers may also have committed offsets here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// Consumers may have moved here.
+    /// Consumers may have moved to this cluster.
     Ordinary,
-    /// The same, but a group's earlier members do not show it, because this cluster was the active one.
+    /// Consumers may have moved here, but a group's past members are no evidence of that, because
+    /// this cluster used to be the active one.
     Reversal,
-    /// Nobody, so the groups follow the source exactly.
+    /// No consumer can commit here, so the groups follow the source exactly.
     Standby,
 }
 
@@ -42,21 +43,21 @@ pub(super) struct Pair<'a> {
     pub(super) earlier: Option<&'a Group>,
 }
 
-/// What makes the local group continue where the source's does.
+/// The changes that make the local group continue at the same positions as the source's.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Changes {
     /// Whether the local group is of the other kind, and has to be deleted first.
     pub(super) replaces: bool,
     pub(super) commits: Commits,
     pub(super) deletions: Vec<TopicPartition>,
-    /// The offsets that stay ahead of the source's, in words.
+    /// A description of each local offset that stays ahead of the source's.
     pub(super) kept: Vec<String>,
 }
 
 /// Why a group is not copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Obstacle {
-    /// A coordinator has not told an offset.
+    /// A coordinator has failed to return an offset.
     Unknown(ErrorCode),
     /// The local group is of this other kind, and is not merely a copy.
     OtherKind(Kind),
@@ -109,7 +110,8 @@ pub(super) fn judge(mut pair: Pair<'_>, rules: &Rules<'_>) -> Result<Changes, Ob
     Ok(changes)
 }
 
-/// Whether deleting the local group loses nothing but what the mirror has stored.
+/// Whether the local group has only offsets that the mirror has stored, so that deleting it loses
+/// nothing else.
 fn is_mere_copy(group: &Group, rules: &Rules<'_>) -> bool {
     let was_used = group.has_had_members && rules.mode == Mode::Ordinary;
     let is_copied = |key: &TopicPartition, position: &Position| {
@@ -122,7 +124,8 @@ fn is_mere_copy(group: &Group, rules: &Rules<'_>) -> bool {
 fn lacks(there: &Group, source: &Positions, key: &TopicPartition) -> bool {
     match source.get(key) {
         Some(found) => *found == Ok(None),
-        // A queue names all partitions of its topics, so this one was added after the answer.
+        // A queue lists all partitions of its topics. If it lists the topic but not this partition,
+        // the partition was added after the response.
         None => there.kind == Kind::Consumer || !there.has_topic(&key.topic),
     }
 }
@@ -157,7 +160,8 @@ fn step(
     };
     let is_same_metadata = here.metadata == copy.metadata;
     if rules.mode == Mode::Standby {
-        // A leader epoch from before a reversal may no longer fit the log.
+        // Overwrite a consumer's commit too, because a leader epoch from before a reversal may no
+        // longer match the log.
         return store_unless(is_equal && is_same_metadata && !here.is_from_consumer);
     }
     let is_ahead = next_here > next_there;
@@ -171,7 +175,7 @@ fn step(
     if own.kind == Kind::Queue {
         return store_unless(is_equal);
     }
-    // Consumers that have moved here may only be restarting.
+    // The group has no members, but consumers that have moved here may only be restarting.
     let has_moved = here.is_from_consumer || (own.has_had_members && rules.mode == Mode::Ordinary);
     let offset_in = |group: &Group| group.position(key).map(|it| it.offset);
     let is_replay = pair.earlier.and_then(offset_in) > offset_in(pair.there);
@@ -185,7 +189,7 @@ fn step(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Repeats {
     Counted(u64),
-    /// The source does not tell.
+    /// The source does not report enough to count them.
     Unknown,
 }
 
@@ -216,7 +220,7 @@ pub(super) fn repeats(there: &Group, ends: &Offsets, stores_progress: bool) -> R
     Repeats::Counted(count)
 }
 
-/// What a local group loses if this cluster becomes a standby.
+/// The state that a local group loses if this cluster becomes a standby.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Loss {
     #[error("delete the {0}, which the source does not have")]
@@ -247,9 +251,11 @@ pub(super) fn loss(here: &Group, there: Option<&Group>) -> Option<Loss> {
     here.has_members.then_some(Loss::Members)
 }
 
-/// What a reversal stores for a partition that it cuts at `cut`, because other records will get the later offsets.
+/// Returns the position that a reversal stores for a partition that it cuts at `cut`, because other
+/// records will get the later offsets.
 ///
-/// A queue is stored even if nothing changes. That fails while it has members, who could still finish such records.
+/// A queue's position is stored even if it is unchanged. That write fails while the queue has
+/// members, who could still finish records beyond the cut.
 pub(super) fn rewound(
     kind: Kind,
     own: &Position,
@@ -260,14 +266,16 @@ pub(super) fn rewound(
     is_due.then(|| own.within(&(Offset::ZERO..=cut), stores_progress))
 }
 
-/// What a reversal stores so that the sync treats an offset as a copy. It never moves one forward, because the reversal may still fail.
+/// Returns the position that a reversal stores so that the sync treats an offset as a copy. The
+/// offset never moves forward, because the reversal may still fail.
 ///
 /// A queue keeps its finished jobs, because the sync replaces its progress in any case.
 pub(super) fn yielded(kind: Kind, own: &Position, there: &Position) -> Option<Position> {
     (kind == Kind::Consumer).then(|| own.moved_to(own.offset.min(there.offset)))
 }
 
-/// What a reversal stores in a topic that it copies again. The sync stores the offsets that the source has.
+/// Returns the position that a reversal stores in a topic that it copies again. Returns `None` if
+/// the source has a position too, because the sync copies that one.
 pub(super) fn carried(
     own: &Position,
     there: Option<&Position>,

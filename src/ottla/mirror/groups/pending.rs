@@ -1,8 +1,10 @@
 //! Decides when offsets that were read from the source may be stored. Pure.
 //!
-//! A group's offset can stand for records that its members have written to any other partition. If it were stored before those are
-//! copied, a forced promotion would skip the input and lack the output. Offsets are therefore *confirmed* only once the copy has
-//! everything that the source had when they were read. One set waits for that, because a copy that always lags never reaches the latest.
+//! A group's offset can imply that its members have written records to any other partition. If the
+//! offset were stored before those records are copied, a forced promotion would skip the input and
+//! lack the output. Offsets are therefore *confirmed* only once the copy has all records that the
+//! source had when the offsets were read. One earlier set of offsets is kept waiting for that,
+//! because a copy that always lags could never confirm the latest set.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +16,8 @@ use crate::mirror::partition::TopicPartition;
 
 /// Offsets wait this long for partitions that do not advance. It is longer than a failover takes.
 const STALL_MAX: Duration = Duration::from_secs(30);
-/// Offsets wait this long at most to replace unconfirmed ones, as they do during a first copy.
+/// The longest time that offsets wait if the stored ones are unconfirmed too, as during the first
+/// copy.
 const UNCONFIRMED_WAIT_MAX: Duration = Duration::from_mins(5);
 
 /// Where the source's partitions ended just after the offsets were read. `None` if a leader has not answered.
@@ -30,7 +33,7 @@ pub(super) enum Log {
     Stopped,
 }
 
-/// How much the copy has of what a set of offsets rests on.
+/// Whether the copy has the records that a set of offsets depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cover {
     Whole,
@@ -39,7 +42,8 @@ pub(super) enum Cover {
     Behind,
 }
 
-/// The partitions that have not reached their goals. `latest` tells which partitions still exist, and whether one was truncated.
+/// Returns the partitions that have not reached their goals. `latest` shows which partitions still
+/// exist, and whether the source has truncated one.
 pub(super) fn lacking<'g>(
     goals: &'g Goals,
     latest: &Goals,
@@ -73,7 +77,7 @@ pub(super) fn cover(lacking: &[&TopicPartition], logs: &Logs) -> Cover {
     Cover::Behind
 }
 
-/// Whether any of these partitions has received records between two looks.
+/// Whether any of these partitions has received records between two checks.
 pub(super) fn has_advanced(lacking: &[&TopicPartition], before: &Logs, now: &Logs) -> bool {
     lacking
         .iter()
@@ -83,9 +87,11 @@ pub(super) fn has_advanced(lacking: &[&TopicPartition], before: &Logs, now: &Log
         })
 }
 
-/// Whether the source's group `there` has a position in a copied partition where the local group could get its first one.
+/// Whether the source's group `there` has a position in a copied partition in which the local group
+/// has none yet, but could get one.
 pub(super) fn awaits_first_offset(there: &Group, here: Option<&Group>, logs: &Logs) -> bool {
-    // Nothing can be stored for such a group, so it would keep all other groups from ever waiting.
+    // The mirror cannot store offsets for such a group. Counting it would permanently keep the
+    // offsets of all other groups from waiting.
     if here.is_some_and(|it| it.has_members || it.offsets.is_none()) {
         return false;
     }
@@ -95,16 +101,16 @@ pub(super) fn awaits_first_offset(there: &Group, here: Option<&Group>, logs: &Lo
     })
 }
 
-/// The offsets that this cluster has in the mirror's topics.
+/// The state of the offsets that this cluster has already stored in the mirror's topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Present {
-    /// A group has none in a partition in which it has one at the source.
+    /// A group has no local offset in a partition in which it has one at the source.
     Lacking,
     Unconfirmed,
     Confirmed,
 }
 
-/// The set that an earlier sync has read.
+/// The pending set of offsets, which an earlier sync has read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiting {
     pub(super) cover: Cover,
@@ -113,7 +119,8 @@ pub(super) struct Waiting {
     pub(super) stalled_for: Duration,
 }
 
-/// Which set is stored. A set is never stored after a later one, which would look like a replay.
+/// Which set of offsets to store. An older set is never stored after a newer one, because that
+/// would look as if the source's group had been moved back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Choice {
     Latest { is_confirmed: bool },
@@ -165,7 +172,7 @@ mod tests {
         log.map(|it| (key(), it)).into_iter().collect()
     }
 
-    /// A goal of -1 is one that the source has not told.
+    /// A goal of -1 means that the source has not reported the end offset.
     #[test]
     fn offsets_are_covered_once_every_log_has_reached_its_goal() {
         let goals = |end| Goals::from([(key(), Offset::from_wire(end))]);
@@ -190,7 +197,8 @@ mod tests {
         }
     }
 
-    /// A new group got no offset while its topic's copy lagged, if any other group had one.
+    /// A new group must get an offset while its topic's copy lags, even if other groups already
+    /// have one.
     #[test]
     fn a_group_awaits_its_first_offset_in_each_copied_partition() {
         let position = Position {

@@ -1,4 +1,4 @@
-//! What a mirror knows about one group in one cluster. Pure.
+//! The state of one group in one cluster, as a mirror sees it. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,8 @@ use crate::wire::error_code::ErrorCode;
 /// The local log start and high watermark of each partition whose offsets are copied.
 pub(in crate::mirror) type Bounds = BTreeMap<TopicPartition, RangeInclusive<Offset>>;
 
-/// For each partition: nothing committed, a position, or why that is not known.
+/// For each partition: a position, `None` if nothing is committed, or the error that kept the
+/// coordinator from returning it.
 pub(super) type Positions = BTreeMap<TopicPartition, Result<Option<Position>, ErrorCode>>;
 
 /// Positions to store, sorted by partition.
@@ -35,14 +36,15 @@ impl fmt::Display for Kind {
     }
 }
 
-/// What is known about the records after a position's offset.
+/// The known delivery state of the records after a position's offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Later {
     /// All of them have to be delivered.
     Unread,
     /// A queue's whole progress, which starts at the position's offset.
     Exact(Progress),
-    /// The cluster tells at most how many of them a queue has not finished, and where the log ended when it counted them.
+    /// The cluster does not expose the queue's progress. At most, it reports the number of
+    /// unfinished records, and the log end offset when it counted them.
     Hidden {
         lag: Option<u64>,
         end: Option<Offset>,
@@ -54,13 +56,14 @@ pub(super) enum Later {
 pub(super) struct Position {
     pub(super) offset: Offset,
     pub(super) metadata: String,
-    /// Whether it may be the result of consuming. A mirror and an operator store no leader epoch.
+    /// Whether a consumer may have committed this position. The leader epoch shows that, because a
+    /// mirror and an operator store none.
     pub(super) is_from_consumer: bool,
     pub(super) later: Later,
 }
 
 impl Position {
-    /// What a mirror stores in order to continue at `offset`.
+    /// Returns the position that a mirror stores so that the group continues at `offset`.
     pub(super) fn moved_to(&self, offset: Offset) -> Self {
         Self {
             offset,
@@ -70,16 +73,19 @@ impl Position {
         }
     }
 
-    /// What a mirror stores for a log with these bounds. C6: no record beyond the log's end counts as finished.
+    /// Returns the position that a mirror stores for a log with these bounds. C6: no record beyond
+    /// the log's end counts as finished.
     pub(super) fn within(&self, log: &RangeInclusive<Offset>, stores_progress: bool) -> Self {
         let end = *log.end();
         match &self.later {
-            // A queue's leader skips deleted records by itself, and counts them.
+            // Do not raise the offset to the log start. A queue's leader skips deleted records by
+            // itself, and counts them.
             Later::Exact(progress) if stores_progress => Self {
                 later: Later::Exact(progress.copied_up_to(end.get())),
                 ..self.moved_to(self.offset.min(end))
             },
-            // Outside the log, a consumer would reset its position and might skip records.
+            // Clamp the offset to the log. Otherwise a consumer would reset its position and might
+            // skip records.
             _ => self.moved_to(self.offset.max(*log.start()).min(end)),
         }
     }
@@ -113,9 +119,9 @@ pub(super) struct Group {
     pub(super) kind: Kind,
     pub(super) is_classic: bool,
     pub(super) has_members: bool,
-    /// It is always false for a queue, which therefore follows the source while it has no members.
+    /// Always false for a queue, so a queue follows the source whenever it has no members.
     pub(super) has_had_members: bool,
-    /// `None` if its coordinator has refused to tell them.
+    /// `None` if the group's coordinator has refused to return the offsets.
     pub(super) offsets: Option<Positions>,
 }
 

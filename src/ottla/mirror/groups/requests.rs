@@ -1,6 +1,7 @@
 //! Reads and writes the positions of one group. A share group's progress takes the place of committed offsets.
 //!
-//! An offset is stored without its leader epoch, because it may have been moved into the local log, where that epoch does not fit.
+//! An offset is stored without its leader epoch. The mirror may have clamped the offset to the
+//! local log's bounds, and the epoch would not match the new offset.
 
 use std::collections::BTreeSet;
 
@@ -33,11 +34,12 @@ use crate::wire::messages::offset_delete::{
 };
 use crate::wire::versioned;
 
-/// The version of a progress that includes its counts of failures (docs/formats/share-groups.md).
+/// The format version in which a queue's progress includes its failure counts
+/// (docs/formats/share-groups.md).
 const PROGRESS_VERSION: i16 = 1;
 /// A coordinator writes a request in one batch, so a queue's progress is sent in pieces of about this size.
 const PIECE_BYTES: usize = 256 << 10;
-/// What a partition's records take in that batch besides its progress, about.
+/// The approximate bytes that each partition adds to that batch, apart from its progress.
 const PARTITION_BYTES: usize = 512;
 
 /// Why a coordinator has not made a change.
@@ -66,7 +68,7 @@ pub(super) fn of_consumers(committed: CommittedOffsets) -> Positions {
     positions.collect_tree()
 }
 
-/// `None` if the coordinator refuses to tell them.
+/// Reads a queue's positions. Returns `None` if the coordinator refuses the request.
 pub(super) async fn of_queue(
     coordinator: &Link,
     group: &str,
@@ -77,7 +79,8 @@ pub(super) async fn of_queue(
     }
 }
 
-/// Asks the group's coordinator, and waits for it if it moves. `None` if it refuses to tell.
+/// Reads a group's positions from its coordinator, and waits if the coordinator is moving. Returns
+/// `None` if it refuses the request.
 pub(super) async fn ask(
     client: &mut Client,
     group: &str,
@@ -109,7 +112,7 @@ pub(super) async fn ask(
     }
 }
 
-/// Kafka and earlier releases skip the tags that they do not know.
+/// The request uses tagged fields, which Kafka and earlier ottla releases ignore.
 fn describe(group: &str) -> DescribeShareGroupOffsetsRequest<'_> {
     DescribeShareGroupOffsetsRequest {
         groups: vec![DescribeShareGroupOffsetsRequestGroup {
@@ -177,7 +180,7 @@ fn outcome(codes: impl IntoIterator<Item = ErrorCode>) -> Outcome {
     }
 }
 
-/// The commits are sorted by partition.
+/// `commits` must be sorted by partition.
 pub(super) async fn store(
     client: &mut Client,
     group: &str,
@@ -345,7 +348,7 @@ async fn delete_commits(
     ))
 }
 
-/// A queue can only forget a topic as a whole, so single partitions are reset instead.
+/// A queue can delete its progress only for a whole topic, so single partitions are reset instead.
 async fn delete_progress(
     client: &mut Client,
     group: &str,

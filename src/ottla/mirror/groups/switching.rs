@@ -1,4 +1,4 @@
-//! What a forced promotion and a reversal do to this cluster's own offsets.
+//! Adjusts this cluster's own offsets during a forced promotion or a reversal.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use crate::mirror::local::Local;
 use crate::mirror::partition::{Offsets, TopicPartition};
 use crate::mirror::reversal::Plan;
 
-/// A coordinator that is down delays a forced promotion by at most this much for the renewal, and this much for the names of groups.
+/// The timeouts for renewing the offsets and for listing the groups. They limit how long an
+/// unavailable coordinator delays a forced promotion.
 const RENEW_WITHIN: Duration = Duration::from_secs(15);
 const LIST_WITHIN: Duration = Duration::from_secs(5);
 
@@ -55,7 +56,8 @@ pub(in crate::mirror) async fn renew(local: &Local, bounds: &Bounds) -> Option<S
     })
 }
 
-/// What a forced promotion of these topics says about their groups if the mirror has not confirmed its offsets.
+/// Returns the warning about the groups of these topics, for a forced promotion whose offsets the
+/// mirror has not confirmed.
 pub(in crate::mirror) async fn name_unconfirmed(
     local: &Local,
     topics: &[String],
@@ -78,7 +80,8 @@ pub(in crate::mirror) async fn name_unconfirmed(
     ))
 }
 
-/// Moves the local positions back that lie beyond `ends`, because a reversal puts other records there.
+/// Moves back the local positions that lie beyond `ends`, because a reversal puts other records
+/// there.
 pub(in crate::mirror) async fn rewind(local: &Local, ends: &Offsets, is_check: bool) -> Result<()> {
     let mut client = local.client();
     let stores_progress = local.image().supports(Feature::Standby);
@@ -117,10 +120,11 @@ pub(in crate::mirror) async fn rewind(local: &Local, ends: &Offsets, is_check: b
     Ok(())
 }
 
-/// These functions take the local groups as they were before a reversal.
+/// In these methods, `self` holds the local groups as they were before a reversal.
 impl Groups {
-    /// Commits the offsets that the source has too without their leader epochs, so that the sync treats them as its own. It moves none
-    /// forward, so it can run before the reversal is stored.
+    /// For each offset that the source also has, commits the local one again without its leader
+    /// epoch, so that the sync treats it as a copy. No offset moves forward, so this can run before
+    /// the reversal is stored.
     pub(in crate::mirror) async fn yield_to(
         &self,
         local: &Local,
@@ -149,7 +153,8 @@ impl Groups {
         .await
     }
 
-    /// Names those offsets, because an interruption leaves them with the deleted topics.
+    /// Describes the commits of `carry_over` for the operator, because after an interruption those
+    /// offsets remain only with the deleted topics.
     pub(in crate::mirror) fn to_carry_over(
         &self,
         source: Option<&Self>,

@@ -1,4 +1,4 @@
-//! Everything that a lane knows, and the status that follows from it. Pure.
+//! The state of a lane, and the partition status that is derived from it. Pure.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +13,19 @@ use crate::mirror::progress::{Log, Progress, Rules};
 
 /// With this many bytes above the high watermark, the next fetch waits. Otherwise the followers would fall out of the ISR.
 const UNREPLICATED_BYTES_MAX: usize = 1 << 20;
-/// After this long without an advance, the status names the wait for the followers or for the source's records.
+/// After this long without progress, the status reports that the lane is waiting for the followers
+/// or for the source's records.
 const STANDSTILL_MS_MAX: i64 = 10_000;
-/// The same if no cause is known. It is longer than the slowest fetch.
+/// The limit for a lack of progress with no known cause. It is longer than the slowest fetch.
 const UNEXPLAINED_MS_MAX: i64 = 40_000;
-/// The same for a partition that waits for its turn under a throttle, on a busy link or behind its uploads.
+/// The limit for a lack of progress while a throttle, a busy link or pending uploads hold the
+/// partition back.
 const HELD_BACK_MS_MAX: i64 = 600_000;
-/// A source answers twice a second. After this long without an answer, a lag of 0 is no longer believed.
+/// A source normally responds twice a second. After this long without a response, a lag of 0 is no
+/// longer trusted.
 const SILENCE_MS_MAX: u64 = 3000;
-/// A wait that lasts this long is a problem. A failover of Kafka takes about half of it.
+/// A partition that waits this long is reported as stalled. A Kafka failover takes about half as
+/// long.
 const STALLED_AFTER: Duration = Duration::from_secs(20);
 
 const CONNECTING: &str = "the mirror is connecting to the source";
@@ -34,13 +38,13 @@ const NOT_ADVANCING: &str = "the copy lags and does not advance: check the mirro
     `ottla cluster health`";
 const SILENT: &str = "the source has not confirmed its end offset for a few seconds";
 
-/// What the metadata say about the lane.
+/// The lane's part of the metadata.
 pub(in crate::mirror) struct Assignment {
     pub(in crate::mirror) topic: Arc<MirroredTopic>,
     /// The local leader epoch that belongs to `topic`.
     pub(in crate::mirror) leader_epoch: LeaderEpoch,
     pub(in crate::mirror) is_paused: bool,
-    /// Why nothing may follow the mirror's source.
+    /// The reason why the whole mirror is halted, if it is.
     pub(in crate::mirror) halt: Option<Arc<str>>,
 }
 
@@ -49,17 +53,18 @@ pub(in crate::mirror) struct Assignment {
 pub(in crate::mirror) enum Stage {
     /// The next fetch only asks whether the source's leader epochs agree with the local log.
     Connecting,
-    /// They agree, and the last batches are compared next.
+    /// The leader epochs agree, and the last batches are compared next.
     Comparing,
-    /// The source continues the local log.
+    /// The source's log is known to continue the local log.
     Fetching,
-    /// The source would also have told the feed of a new high watermark.
+    /// Like `Fetching`, and the fetch session is also up to date, so the source would have reported
+    /// a new high watermark.
     Watched,
     /// The mirror is halted, and this partition has found no contradiction of its own.
     Halted,
 }
 
-/// What a status needs to know besides the state.
+/// The inputs of a status, apart from the lane's `State`.
 #[derive(Clone, Debug)]
 pub(super) struct Observed {
     pub(super) now: WallMillis,
@@ -70,7 +75,8 @@ pub(super) struct Observed {
     pub(super) store_fault: Option<String>,
     /// When the feed last got an answer that had room for this partition.
     pub(super) had_room_at: Option<WallMillis>,
-    /// Until when a throttle, other partitions or the uploads have held this partition back.
+    /// The latest time until which a throttle, other partitions or uploads have held this partition
+    /// back.
     pub(super) held_back_until: Option<WallMillis>,
     pub(super) missing: Vec<OffsetRange>,
 }
@@ -81,18 +87,20 @@ pub(in crate::mirror) struct State {
     pub(in crate::mirror) progress: Progress,
     pub(super) stage: Stage,
     pub(super) wait: Option<String>,
-    /// The reason to stop, until the metadata have it.
+    /// The reason why the partition has stopped, until that reason is stored in the metadata.
     pub(super) stop: Option<String>,
     /// Why the last step could not be written.
     pub(super) disk_fault: Option<String>,
-    /// The first and the last offset that the source last deleted before they were copied.
+    /// The first and the last offset of the latest range that the source deleted before it was
+    /// copied.
     pub(super) missed: Option<(Offset, Offset)>,
     unreplicated_bytes: usize,
     began_at: WallMillis,
     appended_at: WallMillis,
-    /// The highest end that the copy has had. Records that are copied for a second time are no advance.
+    /// The highest end offset that the copy has reached. Copying the same records again does not
+    /// count as progress.
     furthest: Option<Offset>,
-    /// When the copy last advanced, or had no reason to.
+    /// When the copy last advanced, or was last not expected to advance.
     advanced_at: WallMillis,
     /// Since when every report has found the partition waiting, without an advance in between.
     waiting_since: Option<MonoMillis>,
@@ -121,7 +129,7 @@ impl State {
         }
     }
 
-    /// Takes over what the metadata say. Returns whether the lane has to give up its route.
+    /// Applies the current metadata. Returns whether the lane has to drop its route.
     pub(super) fn follow(&mut self, assignment: Assignment, rules: Rules) -> bool {
         let progress = &mut self.progress;
         let is_stop_stored = assignment.topic.stop_of(self.index.get()).is_some();
@@ -171,21 +179,23 @@ impl State {
         matches!(self.stage, Stage::Fetching | Stage::Watched)
     }
 
-    /// Whatever the lane connects to next may have another history.
+    /// Restarts the comparison, because the next connection may reach a source with another
+    /// history.
     pub(super) fn disconnect(&mut self) {
         if self.stage != Stage::Halted {
             self.stage = Stage::Connecting;
         }
     }
 
-    /// The source has answered a fetch at the end of the local log without an objection.
+    /// Called when the source has answered a fetch at the local log end without reporting a
+    /// divergence.
     pub(in crate::mirror) fn epochs_agree(&mut self) {
         if self.stage == Stage::Connecting {
             self.stage = Stage::Comparing;
         }
     }
 
-    /// Nothing shows that the source contradicts the local log.
+    /// Called when the comparison has found no contradiction between the source and the local log.
     pub(super) fn agree(&mut self) {
         self.stage = if self.is_halted() {
             Stage::Halted
@@ -227,7 +237,7 @@ impl State {
         self.appended_at = now;
     }
 
-    /// Moves the times on from which [`Self::status`] measures a standstill and a wait.
+    /// Updates the timestamps from which [`Self::status`] measures a standstill and a wait.
     pub(super) fn observe(&mut self, seen: &Observed) {
         let copied_end = seen.log.map(|log| self.progress.copied_end(&log));
         let has_advanced = copied_end > self.furthest;
@@ -270,7 +280,7 @@ impl State {
         Some(self.progress.source_end()?.since(copied_end).unwrap_or(0))
     }
 
-    /// How long ago the source last had nothing that is missing here.
+    /// The time since the copy last had all of the source's records.
     fn age_ms(&self, now: WallMillis) -> u64 {
         let complete_at = self.progress.complete_at.unwrap_or(self.began_at);
         now.millis_since(complete_at).max(0).unsigned_abs()
@@ -317,7 +327,7 @@ impl State {
         }
     }
 
-    /// Why a copy that lags counts as standing still, if it does.
+    /// Returns the reason to report if a lagging copy has not advanced for too long.
     fn standstill(&self, seen: &Observed) -> Option<&'static str> {
         let was_left_out = seen
             .had_room_at

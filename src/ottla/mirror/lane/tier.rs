@@ -1,4 +1,5 @@
-//! What a lane asks of tiered storage. It never waits for an answer, because its feed serves other partitions too.
+//! A lane's requests to tiered storage. The lane never waits for a response, because its feed
+//! serves other partitions too.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::config::TopicConfig;
 use crate::mirror::progress::Log;
 use crate::replica::ReplicaKey;
 
-/// The largest portion. A lane asks for an upload after each portion, and copies one more while that upload runs.
+/// The maximum size of a portion. A lane requests an upload after each portion, and copies one more
+/// portion while that upload runs.
 const PORTION_BYTES_MAX: u32 = 256 << 20;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -36,16 +38,17 @@ impl Tier {
     }
 }
 
-/// A call of which at most one is under way.
+/// Tracks one kind of call to tiered storage. At most one such call is in flight.
 #[derive(Default)]
 struct Request {
     answer: Option<oneshot::Receiver<Result<(), String>>>,
-    /// When and why the last call that has ended has failed.
+    /// The time and the reason, if the last completed call has failed.
     failure: Option<(MonoMillis, String)>,
 }
 
 impl Request {
-    /// Makes the call, unless the last one is still under way or has just failed. Returns whether it did.
+    /// Sends the call, unless the last one is still in flight or has just failed. Returns whether
+    /// the call was sent.
     fn send(&mut self, remote: &Remote, call: impl FnOnce(Answer<()>) -> Call) -> bool {
         let now = clock::mono();
         match self.answer.as_mut().map(oneshot::Receiver::try_recv) {
@@ -94,14 +97,16 @@ impl Lane {
         self.is_ahead_of_uploads(&tier, log) || self.doubts_remote_log()
     }
 
-    /// A copy that has caught up is never held back, just as the producers of a tiered topic are not.
+    /// Whether the lane has to wait for its uploads. A copy that has caught up never waits, just
+    /// like the producers of a tiered topic.
     pub(super) fn is_ahead_of_uploads(&self, tier: &Tier, log: &Log) -> bool {
         log.remote_end.is_some()
             && tier.appended_bytes >= tier.portion_bytes
             && self.state().progress.is_catching_up(clock::wall(), log)
     }
 
-    /// T4: whether the store may have records that the metadata do not know, so that nobody may write.
+    /// T4: whether the object store may have records that the metadata do not list. If so, nothing
+    /// may be written to the partition.
     pub(super) fn doubts_remote_log(&self) -> bool {
         let image = self.broker.metadata.load();
         let ReplicaKey { topic, partition } = self.replica.key();

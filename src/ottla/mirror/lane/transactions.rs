@@ -1,6 +1,8 @@
-//! X4: a copy never passes the place of a marker that it needs and that the source has compacted away.
+//! X4: the copy never advances past a transaction marker that it needs, but that the source has
+//! removed by compaction.
 //!
-//! The transaction would otherwise stay open for good, or take the outcome of its producer's next one.
+//! The transaction would otherwise stay open forever, or take the outcome of its producer's next
+//! transaction.
 
 use std::ops::Range;
 
@@ -20,7 +22,8 @@ const READ_BYTES_MIN: i32 = 16 << 10;
 const READ_BYTES_MAX: i32 = 4 << 20;
 
 impl Lane {
-    /// Whether the answer to a fetch that was sent at `sent_at` may be appended. Otherwise the lane stops or waits.
+    /// Whether the records of a fetch that was sent at `sent_at` may be appended. If not, the lane
+    /// stops or waits.
     pub(in crate::mirror) async fn admits(
         &self,
         source: &SourceLog<'_>,
@@ -82,7 +85,7 @@ impl Lane {
                 .last_batch()
                 .map_or(start, |it| it.base_offset.max(start));
             let is_own = |it: &BatchHeader| it.producer_id() == Some(id);
-            // The only trace of a purge can lie far ahead, behind the producer's next commit.
+            // The only evidence of a purge can lie far ahead, after the producer's next commit.
             let shows_purge =
                 |it: &BatchHeader| self.state().progress.has_expired_since_safe(it, now);
             if !has_batch(source, last..last.next().min(log.end), is_own).await?
@@ -99,7 +102,7 @@ impl Lane {
     }
 }
 
-/// Whether the source has a wanted batch among these offsets.
+/// Whether the source has a batch in `offsets` that satisfies `is_wanted`.
 async fn has_batch(
     source: &SourceLog<'_>,
     mut offsets: Range<Offset>,

@@ -9,18 +9,19 @@ use crate::metadata::PartitionIndex;
 use crate::metadata::epochs::MIRROR_LEAD;
 use crate::mirror::status::beyond;
 
-/// What the source's topic is to the promoted topic of the same name.
+/// How the source's topic relates to the promoted topic of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Relation {
-    /// Its records after the promoted ends are late.
+    /// The topic that was mirrored. Its records after the end offsets of the promotion are late.
     Original,
-    /// The source has created it anew, so all its records are late.
+    /// The source has recreated the topic, so all its records are late.
     Successor,
-    /// It copies this cluster's records, in leader epochs that it would not reach by itself.
+    /// The source's topic now mirrors this cluster. Its leader epochs are higher than it would have
+    /// reached by itself.
     Reversed,
 }
 
-/// `lowest_epoch` is that of the source's partitions, if it lists any.
+/// `lowest_epoch` is the lowest leader epoch of the source's partitions, if the source lists any.
 pub(super) fn relation(
     is_same_topic: bool,
     lowest_epoch: Option<i32>,

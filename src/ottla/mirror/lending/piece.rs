@@ -6,7 +6,7 @@ use ottla_storage::{LeaderEpoch, Offset};
 
 use crate::mirror::progress::markers::headers;
 
-/// The part of the source's answer that belongs into a hole.
+/// The part of the source's response that fits into a hole.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Piece {
     pub(super) bytes: usize,
@@ -14,7 +14,7 @@ pub(super) struct Piece {
     has_gaps: bool,
 }
 
-/// What a log that was compacted has around a hole.
+/// Describes the records before and after a hole in a compacted log.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Surroundings {
     pub(super) has_earlier_records: bool,
@@ -44,7 +44,7 @@ impl Piece {
             if header.next_offset() <= hole.end {
                 piece.bytes += header.size();
             } else if first < hole.end && header.record_count() > 0 {
-                // The same history has no batch that crosses the end of the hole.
+                // A batch that crosses the end of the hole must come from another history.
                 break;
             }
             piece.end = header.next_offset().min(hole.end);
@@ -52,8 +52,10 @@ impl Piece {
         (piece.end > hole.start).then_some(piece)
     }
 
-    /// The two cleaners do not wait for each other, as those of replicas do (R10). The source's may have removed a tombstone or a
-    /// marker for an earlier local record, and the local one may have removed one for a record in the hole.
+    /// Whether filling the hole could bring deleted keys back. Unlike the cleaners of replicas
+    /// (R10), those of the two clusters do not wait for each other. The source's cleaner may have
+    /// removed a tombstone or a marker for an earlier local record, and the local cleaner may have
+    /// removed one for a record in the hole.
     pub(super) fn may_revive_keys(&self, around: Surroundings) -> bool {
         let may_lack_tombstones = self.has_gaps && around.has_earlier_records;
         may_lack_tombstones || around.has_later_gaps

@@ -1,7 +1,8 @@
 //! Decides whether the source's cleaner can have removed the marker of a transaction that is open in the copy. Pure.
 //!
-//! The cleaners of Kafka and ottla remove a marker only `delete.retention.ms` after they have removed the last batch of its
-//! transaction. Each replica cleans by itself, so what one leader has sent says nothing about the next.
+//! The cleaners of Kafka and ottla remove a marker only `delete.retention.ms` after they have
+//! removed the last batch of its transaction. Each replica cleans independently, so a batch that
+//! one leader has sent may already be gone from the next leader's log.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,7 +33,8 @@ impl Witnesses {
         }
     }
 
-    /// When the leader in `source_epoch` still had a batch of the producer among these offsets.
+    /// Returns when the leader in `source_epoch` was last known to have a batch of the producer
+    /// within `offsets`.
     pub(crate) fn seen_at(
         &self,
         source_epoch: LeaderEpoch,
@@ -50,8 +52,9 @@ pub(crate) fn headers(records: &[u8]) -> impl Iterator<Item = BatchHeader> {
         .map(|it| *it.header())
 }
 
-/// Whether records that follow the offset `end` have room for a removed marker before the producer's next one. A marker is a batch
-/// of its own, so it never lay among the offsets of a batch that still has records. Without a producer, any such room counts.
+/// Whether the `records` that follow the offset `end` have a gap in which a marker could have been,
+/// before the producer's next marker. A marker is a batch of its own, so it cannot have been within
+/// the offsets of a batch that still has records. If `producer` is `None`, every gap counts.
 pub(crate) fn may_lack_marker(
     records: &[u8],
     mut end: Offset,

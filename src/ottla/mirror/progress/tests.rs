@@ -1,4 +1,4 @@
-//! X4 at the edges that whole nodes reach only by chance.
+//! Tests X4 in edge cases that tests with running nodes reach only by chance.
 
 use ottla_storage::batch::{BatchBuilder, NewRecord, ProducerStamp};
 use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
@@ -189,7 +189,8 @@ fn only_offsets_that_the_source_was_seen_to_have_are_missing() {
     assert_eq!(missing(&progress, 20), [(35, 40)]);
 }
 
-/// The records of an added partition have low leader epochs, and were cut off and copied again without end.
+/// The records of an added partition have low leader epochs, so cutting by epoch would cut and copy
+/// them endlessly.
 #[test]
 fn x6_a_reversal_cuts_only_the_partitions_that_existed_at_the_promotion() {
     let reversal = Reversal {

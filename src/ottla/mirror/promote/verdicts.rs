@@ -2,17 +2,20 @@
 
 use crate::metadata::mirror::{MirroredTopic, Phase, Promotion};
 
-/// What the source's end offsets have done while the promotion watched them. The texts name the partitions that moved last.
+/// How the source's end offsets have moved while the promotion watched them. The strings list the
+/// partitions that moved last.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Motion<'a> {
     Still,
-    /// That may have been the last write, or the marker of a transaction that has timed out.
+    /// The movement may have been the last write, or the marker of a transaction that has timed
+    /// out.
     Settling(&'a str),
     /// Producers are still running.
     Written(&'a str),
 }
 
-/// Each of the `looks` names the partitions that have moved since the one before. A read-only source writes only markers.
+/// Each of the `looks` lists the partitions that have moved since the previous check. A read-only
+/// source writes only markers, so its movement never counts as `Written`.
 pub(super) fn motion(looks: &[String], is_read_only: bool) -> Motion<'_> {
     let moves: Vec<_> = looks.iter().filter(|it| !it.is_empty()).collect();
     match moves[..] {
@@ -24,15 +27,16 @@ pub(super) fn motion(looks: &[String], is_read_only: bool) -> Motion<'_> {
 
 /// A topic of the mirror at the moment at which the promotion is stored.
 pub(super) struct Candidate<'a> {
-    /// Whether the attempt has frozen it.
+    /// Whether this attempt has frozen the topic.
     pub(super) is_chosen: bool,
     pub(super) phase: &'a Phase,
-    /// Whether the attempt knows where its logs end.
+    /// Whether this attempt knows the topic's log end offsets.
     pub(super) has_ending: bool,
 }
 
 impl Candidate<'_> {
-    /// Whether the topic may have records beyond the known ends, or would stay behind in a mirror that counts as promoted.
+    /// Whether the topic prevents storing the promotion. It does if it may have records beyond the
+    /// known end offsets, or would remain unpromoted in a mirror that counts as promoted.
     pub(super) fn blocks(&self, frozen: &Phase, is_whole: bool) -> bool {
         let is_promoted = matches!(self.phase, Phase::Aborting(_) | Phase::Promoted(_));
         let is_due = self.is_chosen || (is_whole && !is_promoted);

@@ -1,4 +1,5 @@
-//! Collects from the metadata and from the leaders of both clusters what the [judge](super::judge) needs.
+//! Collects the inputs of the [judge](super::judge) from the metadata and from the leaders of both
+//! clusters.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,7 +39,7 @@ pub(super) struct Pair<'a> {
     pub(super) is_recreated: bool,
 }
 
-/// What the leaders of both clusters say about the partitions of all pairs.
+/// The offsets that the leaders of both clusters report for the partitions of all pairs.
 pub(super) struct Survey {
     starts: Offsets,
     ends: Offsets,
@@ -166,7 +167,7 @@ impl Survey {
     }
 }
 
-/// The offsets of `one` that lie behind those of `other`.
+/// Returns the offsets of `one` that are greater than the same partition's offset in `other`.
 fn later(one: &Offsets, other: &Offsets) -> Offsets {
     let later = one
         .iter()

@@ -46,7 +46,8 @@ pub(in crate::mirror) enum Obstacle {
 }
 
 impl Obstacle {
-    /// Whether the topic may still be cut if the cluster cannot keep it. Its partitions stop by themselves before they do harm.
+    /// Whether the topic may still be cut in place if the feature level does not allow keeping it
+    /// restorable. With these obstacles, its partitions stop by themselves before they do harm.
     pub(super) const fn is_guarded_by_a_stop(self) -> bool {
         matches!(self, Self::Compacted | Self::MissedDeletes)
     }
@@ -70,11 +71,11 @@ pub(super) enum Refusal {
     Unrelated,
 }
 
-/// What the source has under the name of a local topic.
+/// The source's topic with the same name as a local topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Counterpart {
     Nothing,
-    /// A topic that none of its mirrors has copied from this cluster.
+    /// A topic that no mirror at the source has copied from this cluster.
     Unrelated,
     /// A copy that is not promoted yet.
     Following {
@@ -86,7 +87,7 @@ pub(super) enum Counterpart {
     },
 }
 
-/// What decides whether a local topic is compared with the source's at all.
+/// The facts that determine whether a local topic's logs are compared with the source's at all.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pairing {
     pub(super) is_standby: bool,
@@ -96,17 +97,18 @@ pub(super) struct Pairing {
     pub(super) counterpart: Counterpart,
     /// Whether the source has deleted its copy of the topic since the promotion.
     pub(super) is_deleted_there: bool,
-    /// The first epoch of a local promotion, if one of the two topics is a copy of the other. Only then do epochs tell the order.
+    /// The first epoch of a local promotion, if one of the two topics is a copy of the other. Only
+    /// then do the epochs show which cluster was promoted last.
     pub(super) promoted_here_in: Option<i32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// The logs decide whether it is cut in place.
+    /// A comparison of the logs decides whether the topic is cut in place.
     Pair,
-    /// It stays writable.
+    /// The topic stays writable.
     Alone,
-    /// It is deleted and stays restorable.
+    /// The topic is deleted and stays restorable.
     Keep(Obstacle),
 }
 
@@ -134,7 +136,8 @@ impl Pairing {
             Counterpart::Nothing if self.is_standby => Ok(Fate::Keep(Obstacle::OnlyHere)),
             Counterpart::Nothing => Ok(Fate::Alone),
             Counterpart::Unrelated if !self.is_standby => Err(Refusal::Unrelated),
-            // The source is the cluster that this one has taken over from, and it has not followed since.
+            // This cluster has taken over from the source, and the source has not mirrored this
+            // cluster since.
             Counterpart::Unrelated if self.promoted_here_in.is_some() => Err(Refusal::ActiveHere),
             Counterpart::Unrelated => Ok(Fate::Keep(Obstacle::Unrelated)),
         }
@@ -172,14 +175,16 @@ impl Tail {
         (from < self.end).then_some(from)
     }
 
-    /// An upload also records the outcomes of its transactions.
+    /// Whether the cut or an aborted transaction affects uploaded records. An upload also records
+    /// the outcomes of its transactions.
     fn is_uploaded(&self) -> bool {
         let mut changed = self.cut().into_iter().chain(self.first_aborted);
         changed.any(|offset| self.uploaded_end > Some(offset))
     }
 }
 
-/// The check that is repeated once the topic is frozen.
+/// Looks for an obstacle at the ends of the logs. The reversal repeats this check once the topic is
+/// frozen.
 pub(super) fn obstacle_to_cut(tails: &[Tail], is_compacted: bool) -> Option<Obstacle> {
     if tails.iter().any(|it| it.lacks_start) {
         return Some(Obstacle::LacksStart);
@@ -250,7 +255,7 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    /// The first reason against a cut in place.
+    /// Returns the first obstacle to cutting the topic in place.
     pub(super) fn obstacle(&self) -> Option<Obstacle> {
         let any = |holds: fn(&Logs) -> bool| self.partitions.iter().any(holds);
         if self.is_recreated {
@@ -265,7 +270,8 @@ impl Facts {
         if any(Logs::has_diverged) {
             return Some(Obstacle::Diverged);
         }
-        // Such a partition began in epoch 0 in both clusters, so its epochs cannot tell whose records it has.
+        // A partition that was added after the promotion began in epoch 0 in both clusters, so its
+        // epochs do not show which cluster wrote its records.
         if any(|it| it.tail.promoted_end.is_none()) {
             return Some(Obstacle::AddedPartitions);
         }
@@ -314,8 +320,8 @@ pub(super) struct Aftermath {
     pub(super) in_sync: usize,
 }
 
-/// Whether a topic's state no longer needs its reversal. A replica that is out of sync may still have the old records, and would need
-/// the reversal if it were elected.
+/// Whether the reversal can be removed from a topic's state. A replica that is out of sync may
+/// still have the old records, and would need the reversal if it were elected.
 pub(super) fn is_over(phase: &Phase, partitions: &[Aftermath]) -> bool {
     match phase {
         Phase::Following => partitions

@@ -1,4 +1,4 @@
-//! What each option of a mirror selects.
+//! Tests which topics and groups each option of a mirror selects.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Which overrides a copy gets.
+//! Tests which overrides a copy gets.
 
 use super::*;
 use crate::config::{Sources, StaticConfig};
@@ -40,7 +40,8 @@ fn pairs(text: &str) -> impl Iterator<Item = (String, String)> {
     pairs.map(|(key, value)| (key.to_owned(), value.to_owned()))
 }
 
-/// `key~value` is inherited, `key=value` is an override, and `key=value/default` is one whose default the source tells.
+/// Parses a setting. `key~value` is inherited, `key=value` is an override, and `key=value/default`
+/// is an override whose default the source reports.
 fn setting(text: &str) -> Setting {
     let (key, rest) = text.split_once(['=', '~']).unwrap();
     let mut values = rest.split('/').map(str::to_owned);
@@ -202,7 +203,8 @@ fn on_a_standby_the_protection_follows_the_source_and_replication_stays_local() 
     }
 }
 
-/// The other cluster's copy had an override that stood in for this cluster's default, and the reversal copied it back.
+/// The other cluster's copy has an override that only reproduces this cluster's default. The
+/// reversal must not copy it back.
 #[test]
 fn a_drill_does_not_pin_a_default() {
     let east = |own| Here {
@@ -222,7 +224,8 @@ fn a_drill_does_not_pin_a_default() {
             "retention.ms=5000",
         ),
         (None, "retention.ms=5000/9000", "retention.ms=5000"),
-        // No mirror would set this one again, so the next reversal would remove it at the source.
+        // No mirror would set this override again, so it has to be copied. Otherwise the next
+        // reversal would remove it at the source.
         (Some(""), "segment.ms=70000/80000", "segment.ms=70000"),
     ] {
         check(east(own), source, expected, "");

@@ -1,4 +1,5 @@
-//! What a standby changes in order to equal its source, and when a cluster may become one. Pure.
+//! Decides which changes make a standby equal to its source, and whether a cluster may become a
+//! standby. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +49,7 @@ pub(in crate::mirror) fn hidden(count: usize) -> String {
     )
 }
 
-/// The topics of this cluster's users that the mirror does not write.
+/// The non-internal topics of this cluster that the mirror does not write.
 pub(in crate::mirror) fn own_topics(
     image: &MetadataImage,
     name: &str,
@@ -95,7 +96,8 @@ pub(in crate::mirror) fn absent_topics(
         .collect_tree()
 }
 
-/// A topic that was deleted and restored under another name keeps its id, and is still another topic.
+/// Whether the inventory has this topic. The name must match too, because a topic that was deleted
+/// and restored under another name keeps its id, but counts as a different topic.
 pub(in crate::mirror) fn has_topic(source: &Inventory, id: Uuid, name: &str) -> bool {
     match source.topics.get(&TopicId::new(id).to_string()) {
         Some(Some(there)) => there == name,
@@ -104,8 +106,9 @@ pub(in crate::mirror) fn has_topic(source: &Inventory, id: Uuid, name: &str) -> 
     }
 }
 
-/// The facts that give this cluster exactly the source's ACLs. They may take several entries of the quorum's log, so those that
-/// restrict come first. The brokers' own principal keeps its rights, because they belong to this cluster's replication.
+/// Returns the metadata records that give this cluster exactly the source's ACLs. They may span
+/// several entries of the quorum's log, so the records that restrict access come first. The
+/// brokers' own principal keeps its rights, because this cluster's replication needs them.
 pub(in crate::mirror) fn acl_facts(
     image: &MetadataImage,
     source: &[Acl],
@@ -135,7 +138,7 @@ pub(in crate::mirror) fn acl_facts(
         .collect()
 }
 
-/// The facts that give this cluster exactly the source's quotas.
+/// Returns the metadata records that give this cluster exactly the source's quotas.
 pub(in crate::mirror) fn quota_facts(image: &MetadataImage, source: &[Quota]) -> Vec<Record> {
     let local = image
         .quotas()
@@ -160,7 +163,7 @@ pub(in crate::mirror) fn quota_facts(image: &MetadataImage, source: &[Quota]) ->
     facts
 }
 
-/// Whether a fact takes something from this cluster, or overwrites it.
+/// Whether a metadata record removes or overwrites something that this cluster has.
 pub(in crate::mirror) fn is_removal(image: &MetadataImage, fact: &Record) -> bool {
     match fact {
         Record::Acl { is_present, .. } => !is_present,

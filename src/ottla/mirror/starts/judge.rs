@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use crate::metadata::mirror::{MirroredTopic, Phase};
 
-/// A new leader at the source can show records again that the old one had deleted, until its next check of the retention. Kafka checks
+/// How long a start must be missing before the topic is copied again. A new leader at the source
+/// can expose records that the old leader had deleted, until its next retention check. Kafka checks
 /// every five minutes by default.
 const COPY_AGAIN_AFTER: Duration = Duration::from_mins(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The topic stays, and its time starts again.
+    /// The topic is not replaced, and its timer is reset.
     Leave,
     Wait,
     CopyAgain,
@@ -33,7 +34,8 @@ pub(super) fn of_missing_start(
     Verdict::CopyAgain
 }
 
-/// Whether a topic that was chosen in the phase `chosen_in` may still be replaced with the topic that the source has under its name.
+/// Whether a topic that was chosen in the phase `chosen_in` may still be replaced with a new copy
+/// of the source's topic of the same name.
 pub(super) fn may_replace(
     state: &MirroredTopic,
     chosen_in: &Phase,

@@ -1,4 +1,4 @@
-//! The rules about users, without nodes.
+//! Tests the rules about users, without running nodes.
 
 use super::*;
 use crate::metadata::MetadataImage;

@@ -1,4 +1,4 @@
-//! The table of ACLs in docs/mirror.md, and the rules below it.
+//! Tests the rules for copying ACLs that docs/mirror.md lists.
 
 use super::*;
 
@@ -133,7 +133,7 @@ fn x5_a_narrowed_deny_still_covers_all_that_a_copied_allow_grants() {
     }
 }
 
-/// Every Deny of Write for `User:*` counted as a fence, whatever its host and its age.
+/// A Deny of Write for `User:*` is not always a fence: its host and its age matter too.
 #[test]
 fn only_a_new_deny_of_write_from_every_host_is_a_fence() {
     const RIGHT: &str = "Allow bob Write pay";

@@ -1,4 +1,4 @@
-//! What reversals do to ACLs.
+//! Tests how reversals affect ACLs. A drill is a switch to the other cluster and back.
 
 use super::*;
 
@@ -12,7 +12,8 @@ fn sites(rights: &str) -> (Cluster, Cluster) {
     (east, west)
 }
 
-/// A topic without a literal copy of a wildcard counted as a revocation, and the literal copies of a Deny came back.
+/// A topic that has no literal copy of a wildcard must not count as a revocation, and the literal
+/// copies of a Deny must not be copied back.
 #[test]
 fn a_drill_leaves_the_acls_of_the_active_cluster_as_they_were() {
     for rights in [
@@ -127,7 +128,8 @@ fn a_wildcard_that_the_mirror_has_narrowed_after_a_partial_promotion_is_not_revo
     }
 }
 
-/// A reversal of release 0.1.2 took over nothing, so all rights of the copy counted as local for good.
+/// A reversal made by release 0.1.2 took over no ACLs. Unless the sync takes them over, all ACLs of
+/// the copy count as local forever.
 #[test]
 fn a_reversed_mirror_takes_over_what_both_clusters_have_and_names_the_rest() {
     const SHARED: &str =

@@ -1,4 +1,4 @@
-//! Which quotas follow the source. Each test has the quota of one user, where 0 means that there is none.
+//! Tests which quotas follow the source. Each test uses one user's quota, and 0 means no quota.
 
 use super::*;
 use crate::metadata::quota::EntityName;

@@ -1,4 +1,4 @@
-//! X5 and drills under random ACLs and topics, as the real authorizer judges them.
+//! Checks X5 and drills against the real authorizer, with random ACLs and topics.
 
 use std::net::IpAddr;
 
@@ -64,7 +64,7 @@ fn rights(cluster: &Cluster, topic: &str) -> BTreeSet<(Operation, IpAddr)> {
     rights
 }
 
-/// The ACLs of a source without those that may be a fence for all producers.
+/// Returns a cluster with the source's ACLs, except those that may be a fence for all producers.
 fn without_fences(source: &Cluster) -> Cluster {
     let mut cluster = Cluster::default();
     for acl in source.image.acls().iter() {
@@ -125,7 +125,8 @@ fn x5_the_copies_grant_what_the_source_grants_and_nothing_on_other_topics() {
                 } else if exists || !selection.has_topic(topic) {
                     here.is_empty()
                 } else {
-                    // A Deny that would also reach a promoted topic arrives only with each new topic.
+                    // If a Deny also covers a promoted topic, it is copied for each new topic only
+                    // when the mirror creates that topic.
                     is_within_source || !promoted.is_empty()
                 };
                 assert!(

@@ -320,7 +320,8 @@ fn a_reversal_leaves_no_position_beyond_its_cut() {
     }
 }
 
-/// A reversal reduced a queue's progress to its start offset, so finished jobs ran again if no sync followed.
+/// A reversal must not reduce a queue's progress to its start offset, or finished jobs would run
+/// again if no sync followed.
 #[test]
 fn a_reversal_keeps_the_finished_jobs_of_a_queue() {
     for (kind, own, there, expected) in [

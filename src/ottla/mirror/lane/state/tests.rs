@@ -1,4 +1,4 @@
-//! What a lane reports, and when it may copy.
+//! Tests the status that a lane reports, and when the lane may copy.
 
 use super::*;
 use crate::mirror::progress::Fork;
@@ -131,7 +131,7 @@ fn an_older_epoch_is_a_contradiction_once_it_has_lasted() {
     }
 }
 
-/// Each append counted as progress, although the records were cut off again at once.
+/// An append must not count as progress if its records are truncated again immediately.
 #[test]
 fn a_copy_that_lags_and_does_not_advance_becomes_stalled() {
     type End = fn(u32) -> u32;
@@ -218,7 +218,8 @@ fn the_status_names_the_cause_of_a_wait() {
     }
 }
 
-/// The records that awaited their cut hid the lag, and made the copy count as complete.
+/// Records that a reversal has yet to cut must not hide the lag, or the copy would count as
+/// complete.
 #[test]
 fn records_that_a_reversal_will_cut_do_not_count_as_copied() {
     let mut state = State::new(wall(0), PartitionIndex::ZERO, assignment());

@@ -1,4 +1,4 @@
-//! X6 without nodes.
+//! Tests X6 without running nodes.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What a standby deletes and grants, without nodes.
+//! Tests what a standby deletes and grants, without running nodes.
 
 use super::*;
 use crate::metadata::acl::{Operation, PatternType, ResourceType};
