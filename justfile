@@ -26,7 +26,7 @@ test filter="":
 prove *arguments:
     @tests/prove "$@"
 
-# Run every proof at its small size, and the field cases that no test holds. A second run repeats only what has not passed.
+# Run every proof at its small size, and the field cases in CASES that no test holds. A second run repeats only what has not passed.
 [positional-arguments]
 release-check *arguments:
     @tests/prove --resume --strict --jobs 2 checks "$@"

@@ -9,8 +9,6 @@ CLIENTS = ROOT / "tests/clients"
 #: Where `lab.install` puts clients and tools.
 WORK = Path(os.environ.get("LAB_WORK", ROOT / "tests/.work"))
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-#: Released builds, field cases and dashboards. A plain clone does not have this directory.
-SHARED = ROOT.parent / "shared"
 #: The broker under test, for the proofs that can also run against Apache Kafka: "ottla" or "kafka".
 KIND = os.environ.get("BROKER", "ottla")
 

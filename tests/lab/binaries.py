@@ -11,8 +11,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from lab import ROOT, TARGET
-from lab.proof import check, has_shared, run, say, shared, size
+from lab import ROOT, TARGET, optional
+from lab.proof import check, run, say, size
 from lab.releases import FIRST_RELEASE, RELEASES, Release
 
 
@@ -43,10 +43,10 @@ def chosen_releases(small: list[str]) -> list[str]:
 
 
 def packed_binary(name: str) -> Path | None:
-    """The binary of a release in ../shared/released, or in the directory that RELEASED names, if it is there."""
-    if not has_shared("released", "RELEASED"):
+    """The binary of a release in the directory that RELEASED names, if it is there."""
+    if not (directory := optional.RELEASED.directory()):
         return None
-    packed = shared("released", "RELEASED") / name / "ottla.xz"
+    packed = directory / name / "ottla.xz"
     return packed if packed.exists() else None
 
 

@@ -75,7 +75,9 @@ def inputs(item: Item, is_full: bool) -> list[object]:
 
 
 def key(item: Item, is_full: bool) -> str:
-    parts = [is_full, item.path.name in cases.OPEN, digest(item.path), *inputs(item, is_full)]
+    # A pass without an optional input says nothing about a run with it.
+    directories = [one.directory() for one in item.omissions]
+    parts = [is_full, item.path.name in cases.index().open, digest(item.path), directories, *inputs(item, is_full)]
     return hashlib.sha256(repr(parts).encode()).hexdigest()[:32]
 
 

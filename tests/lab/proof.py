@@ -15,10 +15,10 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, NoReturn, TypeVar
 
-from lab import SHARED
-
-#: The exit code of a proof that could not run because an optional input is missing.
+#: The exit code of a proof that could not run because this machine lacks something, such as root or micromamba.
 LEFT_OUT = 77
+#: The exit code of a proof that has nothing to check because an optional input was not given.
+NO_INPUT = 78
 #: How long to wait for something that must happen, in seconds. It allows for a busy machine.
 PATIENCE = 60
 #: tests/prove asks for the small size unless it is given --full. A command that is run directly has its full size.
@@ -51,21 +51,6 @@ def passed(summary: str) -> None:
 def left_out(reason: str) -> NoReturn:
     say(f"left out: {reason}")
     sys.exit(LEFT_OUT)
-
-
-def has_shared(name: str, variable: str) -> bool:
-    """Whether a proof can call `shared` without being left out."""
-    return bool(os.environ.get(variable)) or (SHARED / name).exists()
-
-
-def shared(name: str, variable: str) -> Path:
-    """The directory that `variable` names, or else ../shared/NAME. If the latter does not exist, the proof is left out."""
-    if given := os.environ.get(variable):
-        check(Path(given).exists(), f"{variable} names {given}, which does not exist")
-        return Path(given).resolve()
-    if not (SHARED / name).exists():
-        left_out(f"../shared/{name} does not exist and {variable} is not set")
-    return SHARED / name
 
 
 def check(holds: object, problem: str) -> None:
@@ -136,7 +121,7 @@ def workdir(keep_on_failure: bool = True) -> Iterator[Path]:
     try:
         yield path
     except SystemExit as ending:
-        keep = keep_on_failure and ending.code not in (None, 0, LEFT_OUT)
+        keep = keep_on_failure and ending.code not in (None, 0, LEFT_OUT, NO_INPUT)
         raise
     except Exception:
         keep = keep_on_failure

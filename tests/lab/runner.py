@@ -14,9 +14,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from lab import ROOT, TARGET, cases
+from lab import ROOT, TARGET, cases, optional
 from lab.ports import port_range
-from lab.proof import LEFT_OUT, check, say
+from lab.proof import LEFT_OUT, NO_INPUT, check, say
 
 LOGS = TARGET / "proofs"
 #: The results that do not fail a run and need not be repeated.
@@ -58,6 +58,21 @@ class Item:
             return cases.is_checked(self.path.name)
         return self.area != "benches"
 
+    @property
+    def runs_earlier_release(self) -> bool:
+        return "released_binary" in self.path.read_text()
+
+    @property
+    def omissions(self) -> dict[optional.OptionalInput, str]:
+        """The optional inputs that a proof uses, each with what the proof omits without it. Its lines `# without VARIABLE:` say so."""
+        if self.is_case:
+            return {}
+        found = {optional.RELEASED: "earlier releases are debug builds of their commits"} if self.runs_earlier_release else {}
+        for variable, omission in re.findall(r"(?m)^# without ([A-Z_]+): (.*)", self.path.read_text()):
+            check(variable in optional.INPUTS, f"{self.path} names {variable}, which is not one of {', '.join(optional.INPUTS)}")
+            found[optional.INPUTS[variable]] = omission
+        return found
+
     def answers_to(self, name: str) -> bool:
         groups = {"all": True, "checks": self.is_check, "builds": self.compiles}
         return groups.get(name, name in (self.name, self.area))
@@ -69,8 +84,7 @@ class Item:
         if is_full or self.area == "benches":
             return math.inf
         may_build_this_release = "OTTLA_BIN" not in os.environ
-        may_build_an_earlier_one = "released_binary" in self.path.read_text()
-        return 3600 if self.compiles or may_build_this_release or may_build_an_earlier_one else 900
+        return 3600 if self.compiles or may_build_this_release or self.runs_earlier_release else 900
 
 
 @dataclass
@@ -102,7 +116,7 @@ def catalogue() -> list[Item]:
         return [path for path in sorted(ROOT.glob(pattern)) if path.is_file() and not path.suffix]
 
     return [*(Item(path.parent.name, path, declared_schedule(path)) for path in programs("tests/proofs/*/*")),
-            *(Item("cases", path, "alone" if path.name in cases.ALONE else "light") for path in cases.scripts()),
+            *(Item("cases", path, "alone" if path.name in cases.index().alone else "light") for path in cases.scripts()),
             *(Item("benches", path, "alone") for path in programs("benches/*") if path.name != "gates")]
 
 
@@ -169,13 +183,13 @@ def verdict_of(item: Item, ended: Exit | None) -> str:
         return "TIMED OUT"
     if item.is_case:
         return cases.verdict(item.path.name, ended.code)
-    return {0: "passed", LEFT_OUT: "left out"}.get(ended.code, "FAILED")
+    return {0: "passed", LEFT_OUT: "left out", NO_INPUT: "no input"}.get(ended.code, "FAILED")
 
 
 def summary(verdict: str, lines: list[str]) -> str:
     """The last line of a proof, or the first line of the reason why it failed."""
     if verdict == "NO LONGER OPEN":
-        return "the case passes; remove it from the open faults in tests/cases.toml"
+        return "the case passes; remove it from the open faults in the index of the cases"
     reasons = [line for line in lines if line.startswith("FAILED: ")] if verdict == "FAILED" else []
     return (reasons or lines or [""])[-1].removeprefix(f"{verdict}: ")[:160]
 
