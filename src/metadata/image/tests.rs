@@ -1,4 +1,5 @@
-//! Tests of the metadata image: applying entries, digests, snapshots and deltas. They check invariants M1 to M3 of `ARCHITECTURE.md`.
+//! Tests of the metadata image: applying entries, digests, snapshots and deltas. They check invariants M1 to M3 of
+//! docs/internals/invariants.md.
 
 use proptest::prelude::*;
 

@@ -47,7 +47,7 @@ impl CompactedLog {
     }
 
     /// Allows compaction to remove expired tombstones and transaction markers below `offset`. Every other replica must already have
-    /// compacted its log up to `offset` (invariant R10 in ARCHITECTURE.md).
+    /// compacted its log up to `offset` (invariant R10).
     pub fn allow_deletes_below(&self, offset: Offset) {
         self.0.mailbox.set_tombstone_removal_end_offset(offset);
     }

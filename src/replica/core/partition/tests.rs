@@ -1,5 +1,5 @@
 //! Tests of a partition's state machine with a simulated log. Every sequence of events must keep the invariants R1, R2, R4 and R5 of
-//! `ARCHITECTURE.md`. Each request must be answered exactly once, and a write may succeed only if its records are in the log.
+//! docs/internals/invariants.md. Each request must be answered exactly once, and a write may succeed only if its records are in the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
