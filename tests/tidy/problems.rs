@@ -9,10 +9,8 @@ fn a_test_raises_each_problem_code_and_then_sees_it_cured() {
     let files = sources(&["tests/whole"]).into_values();
     let code: String = files.map(|it| it.replace([' ', '\n'], "")).collect();
     let is_tested = |name: &str| {
-        let (raised, cured) = (
-            format!("until_problem(\"{name}\""),
-            format!("until_cured(\"{name}\""),
-        );
+        let raised = format!("until_problem(\"{name}\"");
+        let cured = format!("until_cured(\"{name}\"");
         let mut tests = code.split("#[test]");
         tests.any(|test| {
             test.split_once(&raised)

@@ -3,7 +3,7 @@
 //! - Pure files stay pure, and `storage/` and `raft/` stay apart.
 //! - The modules of the top crate import each other in one direction, and only one module computes leader epochs.
 //! - Every source file says what it is for, and the code map names every crate and every module of the top one.
-//! - Every invariant of ARCHITECTURE.md is cited by a test.
+//! - Every invariant is cited by a test, and the owners and the reading paths name functions that exist.
 //! - What the manual promises is shown by tests that exist.
 //! - A setting that is called used is read somewhere, and one that is called unused is not.
 //! - Packages hold what a build needs and nothing else.
@@ -12,13 +12,14 @@
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
 mod http;
+mod invariants;
 mod layout;
 mod platform;
 mod problems;
 mod purity;
 mod settings;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -27,35 +28,58 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// All Rust sources below `dirs`, as (path relative to the root, text), in path order.
-fn sources(dirs: &[&str]) -> BTreeMap<String, String> {
-    fn walk(dir: &Path, out: &mut BTreeMap<String, String>) {
-        let entries = fs::read_dir(dir).into_iter().flatten();
-        for path in entries.map(|entry| entry.unwrap().path()) {
-            if path.is_dir() {
-                if !path.ends_with("target") && !path.ends_with(".work") {
-                    walk(&path, out);
+/// The paths that hold the repository's Rust sources.
+const EVERYWHERE: &[&str] = &[
+    "build.rs", "src", "storage", "raft", "jepsen", "tests", "benches", "fuzz",
+];
+
+/// Whether builds or proofs write this directory. A `target` beside a `target.rs` holds that module's sources instead.
+fn is_output(dir: &Path) -> bool {
+    let is_module = dir.with_extension("rs").is_file();
+    dir.ends_with(".work") || dir.ends_with("target") && !is_module
+}
+
+/// All Rust sources at or below `paths`, as (path relative to the root, text), in path order.
+fn sources(paths: &[&str]) -> BTreeMap<String, String> {
+    fn walk(path: &Path, out: &mut BTreeMap<String, String>) {
+        if path.is_dir() {
+            if !is_output(path) {
+                for entry in fs::read_dir(path).unwrap() {
+                    walk(&entry.unwrap().path(), out);
                 }
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
-                let name = path
-                    .strip_prefix(root())
-                    .unwrap()
-                    .to_string_lossy()
-                    .into_owned();
-                out.insert(name, fs::read_to_string(&path).unwrap());
             }
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let name = path.strip_prefix(root()).unwrap().to_string_lossy();
+            out.insert(name.into_owned(), fs::read_to_string(path).unwrap());
         }
     }
     let mut out = BTreeMap::new();
-    for dir in dirs {
-        walk(&root().join(dir), &mut out);
+    for path in paths {
+        let start = root().join(path);
+        // A check of a directory that has moved would pass without reading anything.
+        assert!(start.exists(), "{path} does not exist");
+        walk(&start, &mut out);
     }
     out
 }
 
+#[test]
+fn a_module_called_target_is_read() {
+    let found = sources(&["src/ottla/offline"]);
+    assert!(found.contains_key("src/ottla/offline/target/judge.rs"));
+    assert!(is_output(&root().join("fuzz/target")));
+}
+
+#[test]
+#[should_panic(expected = "src/moved does not exist")]
+fn a_missing_directory_fails_the_check() {
+    sources(&["src/moved"]);
+}
+
 /// Pairs each line with whether it belongs to a `#[cfg(test)] mod NAME { ... }`, which rustfmt closes in the first column.
 fn lines_with_test_flag(text: &str) -> impl Iterator<Item = (&str, bool)> {
-    let (mut previous, mut is_inside) = ("", false);
+    let mut previous = "";
+    let mut is_inside = false;
     text.lines().map(move |line| {
         let opens = previous == "#[cfg(test)]" && line.contains("mod ") && line.ends_with('{');
         is_inside = opens || is_inside && previous != "}";
@@ -87,7 +111,7 @@ fn code_behind_a_test_item_is_still_read() {
 }
 
 fn is_test_file(path: &str) -> bool {
-    path.ends_with("/tests.rs") || path.ends_with("_test.rs") || path.contains("/tests/")
+    path.ends_with("/tests.rs") || path.ends_with("_tests.rs") || path.contains("/tests/")
 }
 
 fn code_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
@@ -258,7 +282,7 @@ fn only_one_module_computes_leader_epochs() {
 
 #[test]
 fn every_source_file_opens_with_its_purpose() {
-    let found: Vec<_> = sources(&["src", "storage", "raft", "jepsen", "tests", "benches"])
+    let found: Vec<_> = sources(EVERYWHERE)
         .into_iter()
         .filter(|(_, text)| {
             let first = text.lines().find(|line| !line.starts_with("// @generated"));
@@ -292,59 +316,20 @@ fn the_code_map_names_every_file() {
     assert_none("files that ARCHITECTURE.md does not name", &missing);
 }
 
-#[test]
-fn every_invariant_is_cited_by_a_test() {
-    let page = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
-    let stated: BTreeSet<String> = page
-        .lines()
-        .filter_map(|line| line.strip_prefix("- **"))
-        .filter_map(|line| line.split_once("**").map(|(name, _)| name.to_owned()))
-        .filter(|name| is_invariant(name))
-        .collect();
-    assert!(
-        stated.len() >= 10,
-        "ARCHITECTURE.md states its invariants as `- **S1** ...`"
-    );
-    let mut cited = BTreeSet::new();
-    for (path, text) in sources(&["src", "storage", "raft", "jepsen", "tests", "benches"]) {
-        let tests = if is_test_file(&path) || path.contains("tests/") {
-            text
-        } else {
-            test_part(&text)
-        };
-        cited.extend(
-            tests
-                .split(|c: char| !c.is_alphanumeric())
-                .filter(|word| is_invariant(word))
-                .map(str::to_owned),
-        );
-    }
-    let missing: Vec<_> = stated.difference(&cited).cloned().collect();
-    assert_none("invariants that no test cites", &missing);
-}
-
-fn is_invariant(word: &str) -> bool {
-    let mut characters = word.chars();
-    let letter = characters.next().is_some_and(|c| "SRQMWCAXTBG".contains(c));
-    let digits = characters.as_str();
-    letter && !digits.is_empty() && digits.len() <= 2 && digits.chars().all(|c| c.is_ascii_digit())
-}
-
 /// Each promise of tests/guarantees.md names what shows it: a proof below tests/proofs, or a test by its file and its name.
 #[test]
 fn what_the_manual_promises_is_shown_by_tests_that_exist() {
     let page = fs::read_to_string(root().join("tests/guarantees.md")).unwrap();
-    let (mut named, mut missing) = (0, Vec::new());
+    let mut named = 0;
+    let mut missing = Vec::new();
     for row in page.lines().filter(|line| line.starts_with('|')) {
         let shown_by = row.trim_end_matches(['|', ' ']).rsplit('|').next();
         let mut tokens = shown_by.unwrap_or_default().split('`').skip(1).step_by(2);
         while let Some(token) = tokens.next() {
-            let is_proof = token
-                .split_once('/')
-                .is_some_and(|(area, _)| root().join("tests/proofs").join(area).is_dir());
-            if is_proof && !token.contains('.') {
+            if token.contains('/') && !token.contains('.') {
                 named += 1;
-                if !root().join("tests/proofs").join(token).exists() {
+                let is_proof = root().join("tests/proofs").join(token).exists();
+                if !is_proof && !root().join(token).exists() {
                     missing.push(format!("tests/proofs/{token}"));
                 }
             } else if Path::new(token)
@@ -415,7 +400,7 @@ fn packages_hold_what_a_build_needs() {
 #[test]
 fn no_line_of_code_is_wider_than_140_columns() {
     let mut found = Vec::new();
-    for (path, text) in sources(&["src", "storage", "raft", "jepsen", "tests", "benches"]) {
+    for (path, text) in sources(EVERYWHERE) {
         let is_generated = path.starts_with("src/wire/messages/");
         if is_generated {
             continue;
@@ -438,7 +423,7 @@ fn sources_hold_no_markers_and_only_ascii() {
         concat!("todo", "!("),
     ];
     let mut found = Vec::new();
-    for (path, text) in sources(&["src", "storage", "raft", "jepsen", "tests", "benches"]) {
+    for (path, text) in sources(EVERYWHERE) {
         for (index, line) in text.lines().enumerate() {
             if markers.iter().any(|marker| line.contains(marker)) {
                 found.push(format!("{path}:{}: {}", index + 1, line.trim()));
