@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::{assert_none, code_lines, is_test_file, production_part, sources};
+use super::{assert_none, code_lines, is_test_file, names_after, production_part, sources};
 
 const IMPURE_WORDS: &[&str] = &[
     "async fn",
@@ -18,6 +18,10 @@ const IMPURE_WORDS: &[&str] = &[
     "SystemTime::now",
     "clock::mono",
     "clock::wall",
+    "clock::uptime",
+    "clock::system",
+    "clock::expiry",
+    "clock::latest",
     "rand::",
 ];
 
@@ -67,9 +71,34 @@ fn a_claim_covers_the_submodules() {
     }
 }
 
+/// The impure words in a line of code, including those that a group such as `std::{fmt, fs}` abbreviates.
+fn impure_words(line: &str) -> Vec<&'static str> {
+    // A pure function may be given a time of this type.
+    let line = line.replace("tokio::time::Instant;", "");
+    let is_in_group = |word: &str| {
+        word.split_once("::").is_some_and(|(module, item)| {
+            names_after(&format!("{module}::"), &line).contains(&item)
+        })
+    };
+    let words = IMPURE_WORDS.iter().copied();
+    words
+        .filter(|&word| line.contains(word) || !word.ends_with("::") && is_in_group(word))
+        .collect()
+}
+
+#[test]
+fn a_group_of_imports_hides_no_impure_word() {
+    assert_eq!(impure_words("use std::{fmt, fs};"), ["std::fs"]);
+    assert_eq!(
+        impure_words("use clock::{agree, expiry};"),
+        ["clock::expiry"]
+    );
+    assert!(impure_words("use std::{fmt, mem};").is_empty());
+}
+
 #[test]
 fn pure_files_do_no_io_and_read_no_clock() {
-    let sources = sources(&["src", "storage/src", "raft/src", "jepsen/src"]);
+    let sources = sources(&["src", "storage", "raft", "jepsen", "benches"]);
     assert!(is_pure("src/replica/core/judge.rs", &sources));
     let mut found = Vec::new();
     for (path, text) in &sources {
@@ -77,9 +106,7 @@ fn pure_files_do_no_io_and_read_no_clock() {
             continue;
         }
         for (line_number, line) in code_lines(&production_part(text)) {
-            // A pure function may be given a time of this type.
-            let line = line.replace("tokio::time::Instant;", "");
-            for word in IMPURE_WORDS.iter().filter(|word| line.contains(**word)) {
+            for word in impure_words(line) {
                 // That file joins its thread at once, and needs it only for its larger stack.
                 let is_exempt = path == "src/schema/avro/read.rs" && word.contains("thread");
                 if !is_exempt {
