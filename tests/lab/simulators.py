@@ -31,6 +31,11 @@ def median(report: str, figure: str) -> int:
     return int(re.findall(rf"(?m)^{figure}: median (\d+)", report)[0])
 
 
+def summary(seeds: int, repeated: int) -> str:
+    """What a call of `simulate_and_repeat` with these numbers has shown."""
+    return f"{seeds} histories are valid, and the first {min(seeds, repeated)} came out the same in another process"
+
+
 def simulate_and_repeat(simulator: str, work: Path, seeds: int, repeated: int, first: int = 1) -> str:
     """Runs `seeds` histories and returns the report. The first `repeated` of them must come out the same in another process."""
     report = simulate(simulator, work, seeds, first)
