@@ -10,10 +10,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from lab.proof import print_table
+from lab.proof import IS_FULL, print_table
 
 from . import REPORTS, machine
 
+SIZE = "at the full size" if IS_FULL else "at the small size"
 COLOURS = {"ottla": "#0072b2", "kafka": "#d55e00", "nats": "#009e73", "bare": "#777777", "other": "#cc79a7"}
 STYLE = """body { font: 15px system-ui, sans-serif; margin: 2em auto; max-width: 84em; padding: 0 1em; background: white; color: #222 }
 div { overflow-x: auto } table { border-collapse: collapse } svg { max-width: 100%; height: auto }
@@ -80,9 +81,11 @@ class Report:
         REPORTS.mkdir(parents=True, exist_ok=True)
         page = REPORTS / f"{self.name}.html"
         page.with_suffix(".json").write_text(json.dumps(figures))
+        conditions = f"{machine.describe()}; {SIZE}"
         page.write_text(f"<!doctype html><meta charset=utf-8><title>ottla: {self.name}</title><style>{STYLE}</style>"
-                        f"<h1>ottla: {self.name}</h1><p>{html.escape(machine.describe())}</p>{''.join(self.parts)}", encoding="utf-8")
-        print(f"\n{machine.describe()}; report: {page}")
+                        f"<h1>ottla: {self.name}</h1><p>{html.escape(conditions)}</p>{''.join(self.parts)}", encoding="utf-8")
+        print(f"\n{conditions}; report: {page}")
         if self.targets:
             missed = [what for what, *_, verdict in self.targets if verdict == "MISSED"]
-            print(f"{len(self.targets) - len(missed)} of {len(self.targets)} targets met", *(f"MISSED {what}" for what in missed), sep="; ")
+            print(f"{len(self.targets) - len(missed)} of {len(self.targets)} targets met {SIZE}",
+                  *(f"MISSED {what}" for what in missed), sep="; ")
