@@ -1,4 +1,5 @@
-//! Asks a node about its access control: its rules besides the ACLs, and whom it has denied or would deny.
+//! Queries a node's access control: its rules other than the ACLs, and the requests that it has
+//! denied or would deny.
 
 use std::net::IpAddr;
 
@@ -22,7 +23,7 @@ pub(super) async fn note_hidden(client: &mut Client, things: &str) {
     }
 }
 
-/// The words of [`note_hidden`], if they apply to this user.
+/// Returns the text of [`note_hidden`], if it applies to this user.
 pub(super) async fn hidden(client: &mut Client, things: &str) -> Option<String> {
     let request = DescribeClusterRequest {
         include_cluster_authorized_operations: true,
@@ -40,7 +41,8 @@ pub(super) async fn hidden(client: &mut Client, things: &str) -> Option<String> 
     None
 }
 
-/// The error for a group in which no offsets were found. Its coordinator leaves out those of forbidden topics.
+/// Builds the error for a group in which no offsets were found. The coordinator omits the offsets
+/// of topics that the user may not describe.
 pub(super) async fn no_offsets(client: &mut Client, finding: &str, advice: &str) -> anyhow::Error {
     match hidden(client, "topics").await {
         Some(_) => anyhow!(
@@ -50,7 +52,7 @@ pub(super) async fn no_offsets(client: &mut Client, finding: &str, advice: &str)
     }
 }
 
-/// The node that gets it answers for itself.
+/// Builds the request for the access status of whichever node receives it.
 pub(super) fn request() -> DescribeConfigsRequest<'static> {
     DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
@@ -62,7 +64,8 @@ pub(super) fn request() -> DescribeConfigsRequest<'static> {
     }
 }
 
-/// `None` if the broker does not know the question: an older release, or Apache Kafka.
+/// Returns `None` if the broker does not support the request, because it is an older release or
+/// Apache Kafka.
 pub(super) fn read(
     answer: &Answer<DescribeConfigsRequest<'_>>,
 ) -> Result<Option<(AccessStatus, Vec<Denial>)>> {

@@ -1,4 +1,4 @@
-//! `ottla acl`: who may do what.
+//! `ottla acl`: manages the ACLs.
 
 mod add;
 mod check;
@@ -56,7 +56,8 @@ pub(super) async fn run(command: Command) -> Result<()> {
     }
 }
 
-/// Every ACL of the cluster, in order. Those with codes of a newer protocol are left out.
+/// Returns all ACLs of the cluster, sorted. Omits those that use codes from a newer protocol
+/// version.
 pub(crate) async fn all(client: &mut Client) -> Result<Vec<Acl>> {
     let request = all_acls_request();
     let answer = client.call_any(&request).await?;

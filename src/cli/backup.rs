@@ -1,4 +1,5 @@
-//! `ottla backup`: backs the cluster up to its object store, and says how recent the backups are (docs/backup.md).
+//! `ottla backup`: backs up the cluster to its object store, and reports how recent the backups are
+//! (docs/backup.md).
 
 mod contents;
 mod restore;

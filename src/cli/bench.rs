@@ -1,7 +1,7 @@
-//! `ottla bench`: throughput and latency of a cluster, as one client sees them.
+//! `ottla bench`: measures a cluster's throughput and latency from one client.
 //!
-//! With a rate, latency counts from when a record was due, not from when it could be sent: a stall shows in every record that it
-//! held up.
+//! At a fixed rate, latency is measured from the time when a record was due, not from the time when
+//! it could be sent. A stall therefore shows in every record that it delayed.
 
 mod load;
 mod meter;
@@ -115,7 +115,7 @@ fn positive(text: &str) -> Result<NonZeroU64, &'static str> {
     text.parse().map_err(|_| "expected a whole number above 0")
 }
 
-/// Elsewhere a bare number is milliseconds, which nobody means here.
+/// Requires a unit. Other flags read a bare number as milliseconds, which no user intends here.
 fn with_unit(text: &str) -> Result<Duration, String> {
     match text.parse::<u64>() {
         Ok(number) => Err(format!("expected a unit, as in {number}s")),
@@ -226,7 +226,8 @@ async fn end_to_end(options: &Writing) -> Result<()> {
 
 impl Writing {
     async fn client(&self) -> Result<Client> {
-        // A topic that a typo creates has neither the partitions nor the replicas that were to be measured.
+        // Do not create the topic. One created by a typo would not have the partitions or replicas
+        // that the user wants to measure.
         let mut client = self.reporting.connect.client()?;
         let topics = Topics::Named {
             names: std::slice::from_ref(&self.topic),
@@ -268,7 +269,7 @@ impl Writing {
         Sender::start(client, sending).await
     }
 
-    /// Prints what was measured, also of a run that ended early.
+    /// Prints the measurements, even if the run stopped early.
     fn report(&self, meter: &Meter, sender: &Sender) -> Result<()> {
         let measured = meter.finish();
         if meter.records() == 0 {

@@ -1,4 +1,4 @@
-//! `ottla broker`: who is in the cluster, and what each broker is given to do.
+//! `ottla broker`: shows the cluster's brokers, and controls which work is assigned to each.
 
 pub(super) mod assignments;
 mod config;

@@ -14,7 +14,7 @@ use clap_complete::Shell;
 use super::Connect;
 use super::output::{Stdout, classify};
 
-/// How the function that clap generates for bash and zsh begins.
+/// The start of the function that clap generates for bash and zsh.
 const GENERATED: &str = "_ottla() {";
 
 /// Bash splits `COMP_WORDS` at the colon of an address, so the line is split again.
@@ -71,9 +71,9 @@ pub(super) struct Options {
 }
 
 pub(super) fn run(options: &Options) -> Result<()> {
-    // Generated into memory first: the generator panics when its writer fails.
+    // Generate the script into memory first, because the generator panics if its writer fails.
     let mut script = Vec::new();
-    // The connection flags may also stand before the noun.
+    // The connection flags may also come before the noun.
     let mut root = Connect::augment_args(super::definition());
     clap_complete::generate(options.shell, &mut root, "ottla", &mut script);
     let script = String::from_utf8(script)?;

@@ -1,4 +1,4 @@
-//! Settings of topics, brokers and groups that commands of `ottla` read and change by themselves.
+//! Reads and changes the settings of topics, brokers and groups on behalf of other commands.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -18,7 +18,7 @@ use crate::value::KeyValue;
 use crate::waiting::Waiting;
 use crate::{embedded, say};
 
-/// What has settings, with Kafka's codes.
+/// The types of resource that have settings, with Kafka's codes.
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
     Topic = 2,
@@ -28,12 +28,12 @@ pub(super) enum Kind {
     Group = 32,
 }
 
-/// Kafka's codes of what to do with a setting.
+/// Kafka's codes for the operations on a setting.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-/// Kafka's code of the source of a value that nobody has set.
+/// Kafka's code for the source of a default value.
 const DEFAULT_SOURCE: i8 = 5;
-/// Kafka's names of the sources of a broker's settings, the strongest first.
+/// Kafka's names for the sources of a broker's settings, in order of precedence.
 pub(super) const OF_ONE_BROKER: &str = "DYNAMIC_BROKER_CONFIG";
 pub(super) const OF_ALL_BROKERS: &str = "DYNAMIC_DEFAULT_BROKER_CONFIG";
 pub(super) const STATIC: &str = "STATIC_BROKER_CONFIG";
@@ -42,7 +42,7 @@ pub(super) const DEFAULT: &str = "DEFAULT_CONFIG";
 pub(super) const OF_TOPIC: &str = "DYNAMIC_TOPIC_CONFIG";
 pub(super) const OF_GROUP: &str = "DYNAMIC_GROUP_CONFIG";
 
-/// A topic or a broker whose settings are to change; a value of `None` is the default.
+/// Changes to the settings of one resource. A value of `None` restores the default.
 pub(super) struct Change<'a> {
     pub kind: Kind,
     pub name: String,
@@ -80,8 +80,8 @@ pub(super) async fn described(
     Ok(values)
 }
 
-/// Reads the values that somebody has given these settings. A deleted topic has none, and neither has a broker that the answering
-/// broker declines to describe.
+/// Reads the explicitly set values of these settings. A deleted topic has none, and neither has a
+/// broker that the responding broker declines to describe.
 pub(super) async fn readable(
     client: &mut Client,
     kind: Kind,
@@ -147,7 +147,8 @@ pub(super) fn check_removal<'a>(
     bail!("nothing was changed: {reason} (`ottla {command}` lists the settings)")
 }
 
-/// Tells somebody who sets `flush.messages` or its broker setting above 1, without `flush.on.ack`, that it promises less than in Kafka.
+/// Notes that `flush.messages`, or its broker setting, guarantees less than in Kafka if it is set
+/// above 1 without `flush.on.ack`.
 pub(super) fn note_flush(settings: &[KeyValue]) {
     let is_waiting =
         |it: &KeyValue| it.key == topic_keys::FLUSH_ON_ACK.key.name && it.value == "true";
@@ -178,7 +179,7 @@ pub(super) struct Entry {
     pub documentation: Option<String>,
 }
 
-/// Kafka's name of where a value comes from.
+/// Kafka's name for the source of a value.
 pub(super) fn source(code: i8) -> &'static str {
     match code {
         1 => OF_TOPIC,
@@ -253,10 +254,10 @@ pub(super) async fn all(
         .collect())
 }
 
-/// Changes settings, or only checks whether it would work.
+/// Changes settings, or only validates the changes.
 ///
 /// # Errors
-/// The first refusal: `subject` and the name say whose.
+/// Returns the first rejection, prefixed with `subject` and the resource's name.
 pub(super) async fn alter(
     client: &mut Client,
     changes: &[Change<'_>],

@@ -1,15 +1,15 @@
-//! Asks before something is destroyed.
+//! Asks for confirmation before a destructive action.
 
 use std::io::{BufRead, IsTerminal, Write};
 
 use anyhow::{Result, bail};
 
-/// Asks on the terminal whether to delete `what`; a script has to say `--yes`.
+/// Asks on the terminal whether to delete `what`. A script must pass `--yes` instead.
 pub(super) fn deletion_of(what: &str) -> Result<()> {
     ask(&format!("Delete {what}?"), "nothing was deleted")
 }
 
-/// Fails if nobody could answer a question.
+/// Fails if there is no terminal on which to ask for confirmation.
 pub(super) fn require_terminal() -> Result<()> {
     if !std::io::stdin().is_terminal() {
         bail!("this needs a confirmation and there is no terminal to ask on: add --yes");
@@ -17,7 +17,7 @@ pub(super) fn require_terminal() -> Result<()> {
     Ok(())
 }
 
-/// Asks a question on the terminal; anything but yes ends the command with `otherwise`.
+/// Asks a question on the terminal. Fails with `otherwise` unless the answer is yes.
 pub(super) fn ask(question: &str, otherwise: &'static str) -> Result<()> {
     require_terminal()?;
     let mut stderr = std::io::stderr().lock();

@@ -1,4 +1,4 @@
-//! `ottla consume`: records become lines.
+//! `ottla consume`: prints records as lines.
 
 mod calls;
 mod cursor;
@@ -172,7 +172,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     };
     let mut cursors = range.cursors(&mut client, partitions).await?;
     if let Some(group) = &options.group {
-        // A dry run refuses the same positions as a member does.
+        // A dry run rejects the same start positions as a real member.
         options.reset()?;
         group::resume(&mut client, group, &mut cursors).await?;
     } else if skips_stored {
@@ -189,9 +189,9 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
 /// Which records of a topic another command wants.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Extent {
-    /// Those that it holds now.
+    /// The records that the topic holds now.
     Stored,
-    /// Those that are written from now on.
+    /// The records that are written from now on.
     New,
 }
 

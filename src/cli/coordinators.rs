@@ -1,4 +1,5 @@
-//! Listings that ask every broker for what it coordinates. A broker that is unavailable is named, and the others are still listed.
+//! Builds listings by asking every broker for the entries that it coordinates. An unavailable
+//! broker is reported, and the entries of the others are still listed.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -15,7 +16,7 @@ use crate::say;
 /// How long a listing waits for a coordinator that is loading, or for the successor of one that has just died.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What the available brokers have listed.
+/// The entries from the available brokers.
 #[derive(Debug)]
 pub(crate) struct Listing<T> {
     pub(crate) entries: Vec<T>,
@@ -23,8 +24,9 @@ pub(crate) struct Listing<T> {
     pub(crate) unavailable: BTreeSet<i32>,
 }
 
-/// Asks each broker with `ask`, and warns about those that are unavailable. Fails if a broker refuses for good, or if none answers.
-/// `topic` is the internal topic that holds the coordinators' state.
+/// Asks each broker with `ask`, and warns about those that are unavailable. Fails if a broker
+/// returns a permanent error, or if none responds. `topic` is the internal topic that holds the
+/// coordinators' state.
 pub(crate) async fn list<T>(
     client: &mut Client,
     topic: &str,
@@ -53,7 +55,7 @@ pub(crate) async fn list<T>(
         }
         last_round.replace(answers);
         match missing {
-            // This error only asks for another round.
+            // This error only triggers another round.
             Some(broker) if Instant::now() < deadline => Err(ClientError::UnknownBroker { broker }),
             _ => Ok(()),
         }

@@ -1,8 +1,8 @@
-//! The flags that say how to encrypt and whom to log in as, and Kafka's client properties behind them.
+//! The flags for encryption and authentication, and the Kafka client properties that they override.
 //!
-//! - A flag goes before its environment variable, and both before the file.
-//! - No flag takes a password: every user of the machine could read it.
-//! - Files are read, and a password is asked for, once for each command.
+//! - A flag takes precedence over its environment variable, and both take precedence over the file.
+//! - No flag takes a password, because every user of the machine could read it.
+//! - Each command reads its files and prompts for a password only once.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -34,7 +34,7 @@ const HEADING: &str = "Encryption and login";
 const USER: &str = "OTTLA_USER";
 pub(super) const PASSWORD: &str = "OTTLA_PASSWORD";
 const TOKEN_FILE: &str = "OTTLA_TOKEN_FILE";
-/// The variable with which a node is given `ssl.allow.legacy.certificates`.
+/// The environment variable that sets `ssl.allow.legacy.certificates` for a node.
 const ALLOW_LEGACY: &str = "OTTLA_SSL_ALLOW_LEGACY_CERTIFICATES";
 
 #[derive(clap::Args, Clone, Debug)]
@@ -91,7 +91,7 @@ pub(super) fn mechanism(name: &str) -> Result<Mechanism, &'static str> {
     Mechanism::parse(name).ok_or("expected SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER")
 }
 
-/// Reads an address as Kafka's clients do, which ignore a listener's name in front of it.
+/// Parses an address. Like Kafka's clients, it ignores a listener name in front of the address.
 pub(super) fn address(text: &str) -> Result<HostPort, String> {
     text.rsplit("://").next().unwrap_or(text).parse()
 }
@@ -131,7 +131,8 @@ pub(super) fn properties(
     properties_leaving(path, is_wanted, &mut |_| false)
 }
 
-/// The same, but a placeholder stays if the file does not list its provider and `stays` accepts it.
+/// Like `properties`, but keeps a placeholder if the file does not list its provider and `stays`
+/// accepts it.
 pub(super) fn properties_leaving(
     path: &Path,
     is_wanted: fn(&str) -> bool,
@@ -150,7 +151,8 @@ pub(super) fn properties_leaving(
         .map_err(|error| anyhow!("{}: {error}", path.display()))
 }
 
-/// Kafka's clients keep the quotes around a value too, and a password may really have them.
+/// Warns about quoted values, but keeps the quotes. Kafka's clients keep them too, and a password
+/// may really contain them.
 fn warn_of_quotes(path: &Path, pairs: &[(String, String)]) {
     const QUOTES: [char; 6] = ['"', '\'', '\u{2018}', '\u{2019}', '\u{201c}', '\u{201d}'];
     let quoted = pairs
@@ -183,7 +185,7 @@ pub(super) fn password_mechanisms(chosen: Option<Mechanism>, has_tls: bool) -> V
         Mechanism::Scram(ScramHash::Sha512),
         Mechanism::Scram(ScramHash::Sha256),
     ];
-    // PLAIN sends the password itself.
+    // Offer PLAIN only over TLS, because it sends the password itself.
     mechanisms.extend(has_tls.then_some(Mechanism::Plain));
     chosen.map_or(mechanisms, |chosen| vec![chosen])
 }
@@ -197,12 +199,13 @@ impl Credentials {
         Ok(Arc::clone(self.resolved.get_or_init(|| security)))
     }
 
-    /// The same with TLS, whether or not the flags ask for it.
+    /// Enables TLS, whether or not the flags ask for it.
     pub(super) fn with_tls(self) -> Self {
         Self { tls: true, ..self }
     }
 
-    /// The same for loopback addresses, which certificates rarely name. With a trust store, any certificate that it vouches for will do.
+    /// Adapts the credentials to loopback addresses, which certificates rarely name. With a trust
+    /// store, any certificate that it vouches for is accepted.
     pub(super) fn for_loopback(self) -> Self {
         Self {
             is_loopback: true,
@@ -282,7 +285,7 @@ impl Credentials {
         self.user.as_deref().filter(|user| !user.is_empty())
     }
 
-    /// `None` leaves the choice among the mechanisms with a password to the listener.
+    /// Returns `None` to let the listener determine which password mechanism is used.
     fn chosen_mechanism(&self, sasl: Option<&Lookup<'_>>) -> Result<Option<Mechanism>> {
         if self.mechanism.is_some() {
             return Ok(self.mechanism);
@@ -381,7 +384,7 @@ fn is_in(variable: &str, value: impl AsRef<OsStr>) -> bool {
     std::env::var_os(variable).is_some_and(|found| found == value.as_ref())
 }
 
-/// Asks on the terminal, without an echo. The standard input stays free for records.
+/// Prompts on the terminal without echoing the answer. The standard input stays free for records.
 pub(super) fn prompt(question: &str) -> Result<Secret> {
     let answer = rpassword::prompt_password(crate::output::printable(question))
         .context("cannot prompt for the password")?;

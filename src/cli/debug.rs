@@ -1,6 +1,7 @@
-//! `ottla debug bundle`: what a node shows over HTTP, in one archive for a bug report.
+//! `ottla debug bundle`: collects a node's HTTP pages in one archive for a bug report.
 //!
-//! A node in trouble may not answer everything. What is missing is named, in the archive too, and the rest is kept.
+//! A faulty node may not serve every page. The command keeps the pages that it gets, and lists the
+//! missing ones, both in its output and in the archive.
 
 mod http;
 
@@ -21,7 +22,7 @@ use super::credentials::Credentials;
 use super::output::{Stdout, classify};
 use super::{Server, message, say, value};
 
-/// Files of the archive and their pages, besides the dumps.
+/// The files of the archive other than the dumps, each with the page that it comes from.
 const PAGES: [(&str, &str); 3] = [
     ("health.json", "/readyz"),
     ("metrics.txt", "/metrics?names=ottla"),
@@ -175,14 +176,14 @@ fn pack(top: &str, now: jiff::Timestamp, files: &[(String, Vec<u8>)]) -> Result<
     Ok(archive.into_inner()?.finish()?)
 }
 
-/// Never over a file that exists; readable by its owner only.
+/// Writes a file that only its owner can read. Never overwrites an existing file.
 fn write(path: &Path, packed: &[u8]) -> Result<()> {
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)
         .mode(0o600)
         .open(path)?;
-    // Half an archive would be in the way of the next try.
+    // Remove a partial archive, because it would block the next attempt.
     Ok(file
         .write_all(packed)
         .inspect_err(|_| drop(std::fs::remove_file(path)))?)

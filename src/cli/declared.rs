@@ -1,8 +1,10 @@
 //! `ottla export`, `ottla diff` and `ottla apply`: a cluster's resources as TOML files.
 //!
-//! - `parse` makes a `State` of the files, and `observe` makes one of the cluster. `plan` compares the two, and `execute` sends its steps.
-//! - Nothing is remembered between runs, so a repeated `apply` finishes an interrupted one.
-//! - The cluster's state holds only the resources that the files name or own, so no plan can touch any other.
+//! - `parse` builds a `State` from the files, and `observe` builds one from the cluster. `plan`
+//!   compares the two, and `execute` sends the resulting steps.
+//! - No state is kept between runs, so a repeated `apply` finishes an interrupted one.
+//! - The cluster's `State` holds only the resources that the files name or own, so a plan cannot
+//!   touch any others.
 
 pub(super) mod apply;
 mod document;

@@ -1,9 +1,9 @@
-//! `ottla dev`: a cluster on this machine in one command, to try things with.
+//! `ottla dev`: starts a cluster on this machine with one command, for experiments.
 //!
-//! - Nodes are processes of this binary. They never outlive the command: it asks them to end, and if it dies itself the
-//!   kernel does.
-//! - A node that ends unasked ends the cluster, and the command with an error.
-//! - Without `--dir` nothing stays.
+//! - The nodes are child processes of this binary, and never outlive the command. The command
+//!   signals them to stop, and if it dies, the kernel does so.
+//! - If a node exits unexpectedly, the command stops the cluster and fails.
+//! - Without `--dir`, all data is removed on exit.
 
 mod child;
 mod environment;
@@ -28,7 +28,7 @@ use super::say;
 use super::stops::Stops;
 use super::value::KeyValue;
 
-/// How soon the end of a node is seen.
+/// The interval at which the command checks whether a node has exited.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The client port that the container image exposes.
 const PUBLISHED_PORT: u16 = 9092;
@@ -66,7 +66,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let home = Home::open(options.dir.clone())?;
     let mut stops = Stops::listen()?;
     let (serving, mut served) = mpsc::channel(usize::from(options.nodes));
-    // Dropped before the home: a node that still ran would write into what is removed.
+    // The nodes are dropped before `home`, because a running node would write into the directory
+    // that is being removed.
     let (mut nodes, console) = start(&options, &home, &serving)?;
     let outcome = tokio::select! {
         outcome = watch(&mut nodes, &home, &mut served, options.json, console.as_deref()) => outcome,
@@ -87,7 +88,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     tokio::select! {
         () = all_ended(&mut nodes) => {}
-        // Asked twice: what runs now is killed as it is dropped.
+        // On a second signal, the nodes that still run are killed when they are dropped.
         () = stops.next() => {}
     }
     outcome
@@ -95,7 +96,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
 
 async fn end_of_input() -> Result<()> {
     let (ended, end) = oneshot::channel();
-    // The runtime would wait for a blocking task of its own when the command exits for another reason.
+    // Use a plain thread. The runtime would wait for its own blocking task if the command exits for
+    // another reason.
     std::thread::Builder::new()
         .name("input".to_owned())
         .spawn(move || ended.send(io::copy(&mut io::stdin(), &mut io::sink())))?;
@@ -205,14 +207,15 @@ fn settings(options: &Options, id: u16, peers: &str) -> Result<Vec<(String, Stri
         "127.0.0.1"
     };
     set("listeners", &format!("PLAINTEXT://{host}:{port}"));
-    // A node alone needs no quorum listener.
+    // A single node needs no quorum listener.
     if options.nodes > 1 {
         set("controller.quorum.voters", peers);
     }
     Ok(settings)
 }
 
-/// Says when all nodes serve; returns when one has ended, which none was asked to.
+/// Announces the cluster once all nodes are serving. Returns an error when a node exits, because
+/// none has been asked to.
 async fn watch(
     nodes: &mut [Child],
     home: &Home,

@@ -1,7 +1,8 @@
 //! `ottla doctor`: looks for mistakes in the setup of a cluster, and says how to correct each one.
 //!
-//! It begins with the list of problems, and adds the checks that need a client or a probe.
-//! This file and `visit` ask the brokers. `machine`, `replication` and `advice` judge the answers, and `report` collects the verdicts.
+//! It starts from the cluster's list of problems, and adds the checks that need a client or a
+//! probe. This file and `visit` query the brokers. `machine`, `replication` and `advice` evaluate
+//! the responses, and `report` collects the verdicts.
 
 mod advice;
 mod machine;
@@ -63,7 +64,7 @@ async fn enter(client: &Client, bootstrap: Vec<HostPort>, notes: &mut Notes) -> 
     });
     let mut entrance: Option<Entrance> = None;
     for attempt in tries.collect::<Vec<_>>() {
-        // A panic in a task is ours: it goes on here.
+        // A panic in a task is a bug in this program, so propagate it.
         let attempt = attempt.await;
         match attempt.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic())) {
             (address, Ok(cluster)) => match &entrance {

@@ -1,7 +1,7 @@
 //! The flag `--dry-run`, and what a command prints instead of making its change.
 //!
-//! Many requests cannot be validated without being carried out. A dry run then checks what it can read, and says that the cluster
-//! has the last word.
+//! Many requests cannot be validated without being executed. A dry run then checks what it can by
+//! reading, and notes that the cluster may still reject the change.
 
 use std::io::{self, Write};
 
@@ -31,7 +31,7 @@ impl DryRun {
         }
     }
 
-    /// Marks a dry run whose change the cluster has not seen.
+    /// Marks a dry run whose change the cluster has not validated.
     pub(crate) fn note_unvalidated(self) {
         if self.is_on {
             say(
@@ -40,7 +40,7 @@ impl DryRun {
         }
     }
 
-    /// Reports a change that the cluster has not seen. `change` completes "would".
+    /// Reports a change that the cluster has not validated. `change` is the text after "would".
     pub(crate) fn would(self, change: &str, format: OutputFormat) -> Result<()> {
         self.note_unvalidated();
         self.print(change, format)

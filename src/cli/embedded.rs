@@ -9,7 +9,7 @@ use ottla_client::{Relay, if_denied};
 
 use super::{Cli, Denied, message};
 
-/// More lines of messages are dropped.
+/// Messages beyond this number are dropped.
 const MESSAGES_MAX: usize = 100;
 
 /// What a command has printed.
@@ -19,11 +19,11 @@ pub struct Outcome {
     pub report: Vec<u8>,
     /// Lines of its standard error.
     pub messages: Vec<String>,
-    /// Why it failed. There may be a report all the same.
+    /// The error, if the command failed. A failed command may still have a report.
     pub error: Option<String>,
 }
 
-/// What a command has in place of a process.
+/// The streams and the relay that an embedded command uses instead of those of a process.
 struct Surroundings {
     relay: Arc<dyn Relay>,
     input: Vec<u8>,
@@ -60,7 +60,7 @@ pub async fn run_embedded(
             }
             _ => None,
         },
-        // Its first paragraph: the rest is about `--help`.
+        // Keep only the first paragraph, because the rest is about `--help`.
         Err(error) => error
             .to_string()
             .trim_start_matches("error: ")
@@ -103,7 +103,8 @@ pub(super) fn is_inside_node() -> bool {
     SURROUNDINGS.try_with(|_| ()).is_ok()
 }
 
-/// The way to the brokers; `None` in a process of its own, as for all below.
+/// Returns the relay to the brokers. Like the functions below, it returns `None` if the command is
+/// not embedded.
 pub(super) fn relay() -> Option<Arc<dyn Relay>> {
     SURROUNDINGS.try_with(|it| it.relay.clone()).ok()
 }
@@ -113,7 +114,7 @@ pub(super) fn input() -> Option<Vec<u8>> {
     SURROUNDINGS.try_with(|it| it.input.clone()).ok()
 }
 
-/// Takes a report in place of the standard output.
+/// Captures a report instead of writing it to the standard output.
 pub(super) fn print(report: &impl serde::Serialize) -> Option<serde_json::Result<()>> {
     let keep = |it: &Rc<Surroundings>| {
         serde_json::to_vec(report).map(|json| it.outcome.borrow_mut().report = json)
@@ -121,7 +122,7 @@ pub(super) fn print(report: &impl serde::Serialize) -> Option<serde_json::Result
     SURROUNDINGS.try_with(keep).ok()
 }
 
-/// Takes a message in place of the standard error.
+/// Captures a message instead of writing it to the standard error.
 pub(super) fn say(message: &str) -> Option<()> {
     let keep = |it: &Rc<Surroundings>| {
         let messages = &mut it.outcome.borrow_mut().messages;

@@ -40,7 +40,7 @@ pub(crate) fn read<T: DeserializeOwned>(answer: &Answer<DescribeConfigsRequest<'
     serde_json::from_str(json).context("cannot parse the broker's report")
 }
 
-/// The release of each of these brokers that tells it.
+/// Returns the release of each of these brokers that reports one.
 pub(crate) async fn releases(client: &Client, brokers: &[i32]) -> BTreeMap<i32, String> {
     let mut calls = JoinSet::new();
     for &id in brokers {

@@ -1,7 +1,8 @@
-//! `ottla group`: lists, describes, configures and deletes groups, and resets, exports, imports and deletes their offsets.
+//! `ottla group`: lists, describes, configures and deletes groups, and resets, exports, imports and
+//! deletes their offsets.
 //!
-//! A group is asked for at its coordinator, as a group of the consumer protocol (KIP-848) first, then
-//! as a classic one, and then as a share group.
+//! The commands look a group up at its coordinator: first as a group of the consumer protocol
+//! (KIP-848), then as a classic group, and then as a share group.
 
 pub(super) mod added;
 mod config;

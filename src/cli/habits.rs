@@ -1,4 +1,4 @@
-//! Points from the commands that people know from other tools to ottla's.
+//! Suggests the ottla equivalent of a command that the user knows from another tool.
 
 use clap::error::{ContextKind, ContextValue};
 

@@ -9,7 +9,7 @@ const EXAMPLES: &str = include_str!("help/examples.txt");
 /// The number of examples on the page of a command that has subcommands.
 const OVERVIEW_EXAMPLES: usize = 3;
 
-/// Completes the pages of all commands. A command that runs does not need them.
+/// Completes the help pages of all commands. This is not needed to run a command.
 pub(crate) fn complete(root: Command) -> Command {
     complete_page(root, "ottla")
 }

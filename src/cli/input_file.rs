@@ -70,7 +70,8 @@ pub(crate) fn json<T: DeserializeOwned>(text: &str) -> Result<T> {
     Ok(jsonc_parser::parse_to_serde_value(&text, &options)?)
 }
 
-/// Removes the comments that run to the end of a line, because the parser does not know those with `#`.
+/// Removes the comments that run to the end of a line, because the parser does not support those
+/// that start with `#`.
 fn without_line_comments(mut text: &str) -> String {
     let mut kept = String::with_capacity(text.len());
     while let Some(first) = text.chars().next() {

@@ -11,7 +11,7 @@ use ottla_telemetry::listing::listed;
 use crate::output::joined;
 use crate::topic::{Eligible, eligible_leaders};
 
-/// The most lines of advice. Partitions that wait for the same brokers share a line.
+/// The maximum number of lines of advice. Partitions that wait for the same brokers share a line.
 const LINE_COUNT_MAX: usize = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,7 +113,8 @@ impl Wait {
             .into_iter()
             .find(|ids| !ids.is_empty())
             .unwrap_or_else(|| partition.replicas.clone());
-        // Replicas that are online have been asked already, unless the controller is asking them right now.
+        // The controller has already asked the replicas that are online, or is asking them right
+        // now.
         let is_absent = |id: &i32| !is_live(*id) || partition.offline.contains(id);
         if !is_one_enough && !awaited.iter().any(is_absent) {
             // The last members are back and have not been elected, because their logs are in doubt.
@@ -137,7 +138,7 @@ impl Wait {
         brokers
     }
 
-    /// The brokers, and what ends the wait without a loss.
+    /// Describes the awaited brokers, and how to end the wait without losing data.
     fn explain(&self) -> String {
         let brokers = |ids: &[i32]| match ids {
             [one] => format!("broker {one}"),
@@ -195,7 +196,8 @@ mod tests {
         assert!(in_doubt.starts_with("broker 3 (down)"), "{in_doubt}");
     }
 
-    /// Health advised deleting a topic of which two whole copies existed, because its last leader came back with an empty disk.
+    /// If the last leader returns with an empty disk, the other replicas may still be complete, so
+    /// the advice must not be to delete the topic.
     #[test]
     fn a_lost_disk_leads_to_an_election_and_not_to_a_deletion() {
         let partitions: Vec<_> = (0..7)

@@ -1,9 +1,11 @@
 //! The command line: `ottla NOUN VERB`.
 //!
-//! - Exit codes: 0 done, 1 it failed (one message on the standard error says what and the way out),
-//!   2 the command line is wrong, 10 the cluster is not healthy, or differs from its files.
-//! - The standard output carries results only; messages and progress go to the standard error.
-//! - Only the command line, the import and the restore, whose errors go straight to it, use `anyhow`.
+//! - The exit code is 0 on success, 1 on failure, 2 for an invalid command line, and 10 if the
+//!   cluster is not healthy or differs from its files. After a failure, one message on the standard
+//!   error says what failed and what to do.
+//! - The standard output carries only results. Messages and progress go to the standard error.
+//! - `anyhow` is used only by the command line, and by the import and the restore, whose errors go
+//!   straight to the command line.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
@@ -83,9 +85,9 @@ pub use self::cluster::restore;
 pub use self::embedded::{Outcome, run_embedded, with_outside_registry};
 pub use self::quorum::recover as recovery;
 
-/// The exit code that says that the cluster is not healthy, as rpk's.
+/// The exit code for an unhealthy cluster. It is the same as rpk's.
 const UNHEALTHY: u8 = 10;
-/// Help is wrapped at this width, also on a wider terminal.
+/// Help is wrapped at this width, even on a wider terminal.
 const HELP_COLUMNS: usize = 100;
 
 /// A log store that speaks the Apache Kafka protocol
@@ -309,7 +311,8 @@ pub fn definition() -> clap::Command {
     Cli::command()
 }
 
-/// The definition of all commands takes more than a megabyte, which the allocator would keep for as long as a node runs.
+/// Builds only the `node` commands for `ottla node start`. The full definition takes more than a
+/// megabyte, which the allocator would keep for as long as the node runs.
 fn definition_for(arguments: &[OsString]) -> clap::Command {
     match arguments {
         [_, noun, verb, ..] if noun == "node" && verb == "start" => {
@@ -443,7 +446,7 @@ async fn ask_cluster(command: Command) -> anyhow::Result<()> {
     }
 }
 
-/// The error and its causes. A cause that the text before names already is not said twice.
+/// Formats the error and its causes. Omits a cause that the preceding text already contains.
 fn message(error: &anyhow::Error) -> String {
     let mut message = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
@@ -455,7 +458,7 @@ fn message(error: &anyhow::Error) -> String {
     message
 }
 
-/// Client commands run on one thread: they wait for the network and for the terminal.
+/// Client commands run on one thread, because they mostly wait for the network and the terminal.
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -466,7 +469,8 @@ fn block_on(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()
     runtime()?.block_on(work)
 }
 
-/// A message may quote arguments, which a script may have taken from anywhere.
+/// Escapes the control characters in each line. A message may quote arguments, which a script may
+/// have taken from an untrusted source.
 fn printable_lines(message: &str) -> String {
     let lines: Vec<_> = message
         .split('\n')
@@ -490,7 +494,8 @@ fn exit_with(error: &clap::Error, has_control_characters: bool) -> ! {
     error.exit()
 }
 
-/// A message for people. A closed standard error is no reason to fail.
+/// Prints a message for the user on the standard error. Write errors, such as a closed stream, are
+/// ignored.
 fn say(message: &str) {
     use std::io::Write;
     if embedded::say(message).is_none() {

@@ -1,7 +1,7 @@
 //! The words of a command line, split into the command's name and its arguments.
 //!
-//! Connection flags may stand before the noun or the verb, as in `ottla -b HOST topic list`. They are moved behind the name, where
-//! each command defines them.
+//! Connection flags may come before the noun or the verb, as in `ottla -b HOST topic list`. They
+//! are moved after the command's name, because each command defines them itself.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -38,7 +38,8 @@ impl Line {
                 break;
             }
         }
-        // A flag replaces one before the name, which may come from an alias of the shell.
+        // A flag after the name overrides the same flag before it, which may come from a shell
+        // alias.
         let late: Vec<_> = words
             .iter()
             .take_while(|word| *word != "--")
@@ -46,7 +47,8 @@ impl Line {
             .flat_map(|word| flags_in(command, word))
             .filter_map(Arg::get_long)
             .collect();
-        // Without a complete name, the answer is the help or an error about the name.
+        // If the name is incomplete, drop undefined flags, so that the user gets the help or an
+        // error about the name.
         let is_kept = |long: &str| {
             let is_defined = command
                 .get_arguments()
@@ -96,7 +98,7 @@ pub(crate) fn has_argument(command: &Command, id: &str) -> bool {
     command.get_arguments().any(|it| it.get_id() == id)
 }
 
-/// The flag that `word` spells, and its value if that is part of the word.
+/// Returns the flag that `word` names, and its value if that is part of the word.
 fn find_flag<'c, 'w>(command: &'c Command, word: &'w str) -> Option<(&'c Arg, Option<&'w str>)> {
     let mut flags = command.get_arguments();
     if let Some(long) = word.strip_prefix("--") {
@@ -125,7 +127,7 @@ fn find_flag<'c, 'w>(command: &'c Command, word: &'w str) -> Option<(&'c Arg, Op
     ))
 }
 
-/// The flags that `word` spells. Short flags can share a word, as in `-yb`.
+/// Returns the flags that `word` names. Short flags can share a word, as in `-yb`.
 fn flags_in<'c>(command: &'c Command, word: &str) -> Vec<&'c Arg> {
     let (mut flags, mut word) = (Vec::new(), word.to_owned());
     while let Some((flag, rest)) = find_flag(command, &word) {

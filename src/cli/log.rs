@@ -1,9 +1,8 @@
-//! `ottla log`, and its verb `dump`: what files of a data directory say, without a node.
+//! `ottla log`, and its verb `dump`, which prints the files of a data directory without a node.
 //!
-//! - The kind of a file follows from its name, and where two kinds share a name, from its first
-//!   bytes.
-//! - Files are read, never written. What is damaged ends the dump of its file with the place and the
-//!   reason, and the exit code says so.
+//! - A file's kind is determined by its name or, if two kinds share a name, by its first bytes.
+//! - Files are only read, never written. Damage stops the dump of that file with a message that
+//!   gives the position and the reason, and the command then fails.
 
 mod batches;
 mod indexes;
@@ -58,7 +57,7 @@ pub(super) struct Dump {
     output: OutputFormat,
 }
 
-/// What a file holds.
+/// The kind of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Batches,
@@ -76,7 +75,8 @@ enum Kind {
     QuorumSnapshot,
 }
 
-/// Files other than segments are small; what is larger is not what its name says.
+/// The size limit for files other than segments. A larger file cannot be of the kind that its name
+/// suggests.
 const SMALL_FILE_SIZE_MAX: u64 = 1 << 30;
 
 pub(super) fn run(command: &Command) -> Result<()> {
@@ -94,7 +94,8 @@ fn dump_files(dump: &Dump) -> Result<()> {
         sink.open(file);
         if let Err(error) = dump_file(file, dump.records, &mut sink) {
             sink.flush()?;
-            // A closed pipe ends everything, damage only its file.
+            // A closed pipe stops the whole command, whereas damage stops only the dump of this
+            // file.
             if error.is::<super::output::PipeClosed>() {
                 return Err(error);
             }

@@ -1,4 +1,5 @@
-//! The data directories of brokers and the logs in them, as the brokers say. The metadata has no sizes and no paths.
+//! The brokers' data directories and the logs in them, as each broker reports them. The cluster
+//! metadata contain neither sizes nor paths.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,8 @@ pub(super) struct LogDir {
     pub(super) futures: BTreeMap<(String, i32), u64>,
 }
 
-/// Asks these brokers about some topics' partitions, or about all. A broker that does not answer has no directories.
+/// Asks these brokers about the given partitions, or about all. A broker that does not respond is
+/// omitted from the result.
 pub(super) async fn ask(
     client: &Client,
     brokers: &[i32],

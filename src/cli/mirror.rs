@@ -1,4 +1,5 @@
-//! `ottla mirror`: follows another cluster with the same offsets, and takes over from it (docs/mirror.md).
+//! `ottla mirror`: copies another cluster with the same offsets, and fails over from it
+//! (docs/mirror.md).
 
 mod alter;
 mod choices;

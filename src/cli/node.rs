@@ -1,4 +1,4 @@
-//! `ottla node`: flags become settings under their Kafka names, and a node runs on them.
+//! `ottla node`: converts flags to settings with their Kafka names, and runs a node with them.
 
 mod dormant;
 mod log_level;
@@ -124,8 +124,9 @@ pub(super) fn run(command: Command, server: &Server<'_>) -> Result<()> {
     (server.run_node)(config).map_err(|error| permissions::explain(error, &dirs))
 }
 
-/// Lets this process have as many descriptors as it may: each connection takes one, and each segment in use.
-/// Shells and service managers start it with 1024, for the sake of programs that use `select`.
+/// Raises the limit on open files as far as allowed, because each connection and each segment in
+/// use needs a descriptor. Shells and service managers set a soft limit of 1024, for the sake of
+/// programs that use `select`.
 fn raise_descriptor_limit() {
     if let Err(error) = process::raise_descriptor_limit() {
         let limit = getrlimit(Resource::Nofile).current;
@@ -148,7 +149,8 @@ impl Start {
         Ok(NodeConfig::load(&sources)?)
     }
 
-    /// The flags as settings. Flags of their own come last: the last of one key wins.
+    /// Converts the flags to settings. Dedicated flags come after `--config`, because the last
+    /// value of a key wins.
     fn settings(&self) -> Result<Vec<(String, String)>> {
         let given = self.config.iter().cloned();
         let mut settings: Vec<_> = given.map(|pair| (pair.key, pair.value)).collect();

@@ -1,10 +1,10 @@
-//! What commands print: tables for people, JSON for scripts, both from one report value.
+//! Command output: tables for people and JSON for scripts, both from one report value.
 //!
-//! - A table is upper-case headers and left-aligned columns with two spaces between them, no
-//!   borders and no colour, so that `awk` and `sort` work on it.
-//! - Every command has one report type: its JSON shape does not depend on flags.
-//! - A reader that went away (`| head`) ends the command quietly, see [`PipeClosed`].
-//! - Text that came from a broker cannot move the cursor: control characters are escaped.
+//! - A table has upper-case headers and left-aligned columns with two spaces between them. It has
+//!   no borders and no colour, so that `awk` and `sort` work on it.
+//! - Every command has one report type, so its JSON shape does not depend on flags.
+//! - If the reader closes the pipe (`| head`), the command exits quietly. See [`PipeClosed`].
+//! - Control characters are escaped, so that text from a broker cannot move the cursor.
 
 use std::fmt;
 use std::io::{self, BufWriter, StdoutLock, Write};
@@ -14,7 +14,7 @@ use serde::Serialize;
 pub(crate) use ottla_client::printable;
 pub(crate) use ottla_client::text::counted;
 
-/// To the top left corner of a terminal, and nothing below it.
+/// Moves the cursor to the top left corner of the terminal, and clears the screen.
 pub(crate) const CLEAR: &str = "\x1b[H\x1b[2J";
 
 /// How a command prints its report.
@@ -34,13 +34,13 @@ impl OutputFormat {
     }
 }
 
-/// Nobody reads our output any more. It travels as an error so that every command stops, and ends
-/// as exit code 0 without a word.
+/// The reader has closed the standard output. This is returned as an error so that every command
+/// stops, and it results in exit code 0 without a message.
 #[derive(Debug, thiserror::Error)]
 #[error("the output pipe was closed")]
 pub(crate) struct PipeClosed;
 
-/// What a command has to say.
+/// The result of a command, which can be printed as a table or as JSON.
 pub(crate) trait Report: Serialize {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()>;
 }
@@ -61,7 +61,7 @@ pub(crate) fn print(report: &impl Report, format: OutputFormat) -> anyhow::Resul
     .map_err(classify)
 }
 
-/// Tells a closed pipe from other trouble of the standard output.
+/// Distinguishes a closed pipe from other errors on the standard output.
 pub(crate) fn classify(error: io::Error) -> anyhow::Error {
     if error.kind() == io::ErrorKind::BrokenPipe {
         anyhow::Error::new(PipeClosed)
@@ -162,7 +162,7 @@ fn write_line<'a>(
     writeln!(out, "{}", line.trim_end())
 }
 
-/// `1,2,3`, or `-` when there is nothing.
+/// Joins the items as `1,2,3`. An empty list gives an empty string, which a table prints as `-`.
 pub(crate) fn joined<T: fmt::Display>(items: &[T]) -> String {
     items
         .iter()
@@ -180,7 +180,7 @@ pub(crate) fn partial(sum: u64, missing: usize, format: fn(u64) -> String) -> St
     }
 }
 
-/// A value that may be absent; absent prints as `-`.
+/// Formats an optional value. `None` gives an empty string, which a table prints as `-`.
 pub(crate) fn optional<T: fmt::Display>(value: Option<T>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }

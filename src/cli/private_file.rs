@@ -14,7 +14,8 @@ pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
 
 /// Creates or replaces the file in one step, and creates its directory if that is missing.
 pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
-    // People link their configuration files to a repository, and the link has to stay.
+    // Resolve symbolic links. People link their configuration files to a repository, and the rename
+    // must not replace the link.
     let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let draft = path.with_added_extension(format!("{:x}.new", rand::random::<u64>()));
     let write = || {

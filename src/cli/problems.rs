@@ -23,7 +23,7 @@ pub(crate) struct Reported {
 }
 
 impl Reported {
-    /// Asks these live brokers, and then has one of them ask the separate controllers.
+    /// Asks these live brokers, and then asks the separate controllers through one of them.
     pub(crate) async fn ask(client: &Client, brokers: &[i32], has_controllers: bool) -> Self {
         let calls = brokers.iter().map(|id| {
             let (link, resource) = (client.broker(*id), format!("{OF_NODE}{id}"));
@@ -74,7 +74,7 @@ impl Reported {
     }
 }
 
-/// The inner error says why a broker that answers has sent no list.
+/// The inner error is the reason why a broker that responded sent no list.
 async fn ask(link: &Link, resource: &str) -> Result<Result<Listing, String>, ClientError> {
     let answer = match link.call(&facts::request(resource)).await {
         Err(ClientError::NoCommonVersion { .. }) => return Ok(Err(TOO_OLD.to_owned())),

@@ -1,4 +1,4 @@
-//! `ottla produce`: lines become records.
+//! `ottla produce`: sends lines of input as records.
 
 mod decoder;
 mod dry_run;
@@ -270,7 +270,7 @@ impl Options {
         };
         Decoding {
             format: self.input.or(implied),
-            // Scripts that rely on the guess stay quiet.
+            // Do not warn scripts that rely on the guess.
             warns_of_guess: std::io::stderr().is_terminal() && !embedded::is_inside_node(),
             default_key: parsing.fixed_key.clone(),
             has_key_separator: parsing.key_separator.is_some(),
@@ -306,7 +306,8 @@ impl Options {
             topic: self.topic.clone(),
             is_quiet: self.quiet,
             acks: self.acks.code(),
-            // The broker can only recognise repeats of what it acknowledges as a whole.
+            // Idempotence requires `acks=all`, because the broker can recognise a duplicate only of
+            // a fully acknowledged batch.
             is_idempotent: self.acks == Acks::All && !self.no_idempotence,
             partition: self.partition,
             partitioner: self.partitioner.unwrap_or_default(),

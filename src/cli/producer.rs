@@ -1,4 +1,5 @@
-//! `ottla producer`: what the leaders of partitions know of their idempotent and transactional producers.
+//! `ottla producer`: shows the state that partition leaders keep about idempotent and transactional
+//! producers.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -42,7 +43,7 @@ pub(super) struct Producer {
     pub(super) epoch: i32,
     last_sequence: Option<i32>,
     last_timestamp_ms: Option<i64>,
-    /// Of the coordinator that wrote its last marker.
+    /// The epoch of the coordinator that wrote the producer's last marker.
     pub(super) coordinator_epoch: Option<i32>,
     /// The first offset of its open transaction.
     pub(super) start_offset: Option<i64>,
@@ -90,7 +91,8 @@ pub(super) async fn run(Command::List(options): Command) -> Result<()> {
     print(&Producers { producers }, options.reporting.format())
 }
 
-/// The producers of some topics, or of all if none is named; of one partition of each, or of all.
+/// Lists the producers of the named topics, or of all topics if `names` is empty. `partition`
+/// restricts the list to that partition of each topic.
 pub(super) async fn list(
     client: &mut Client,
     names: &[String],

@@ -203,7 +203,8 @@ fn create(store: &Store, options: Create) -> Result<()> {
     select(store, name)
 }
 
-/// Reads `KEY=VALUE` arguments. Clap does not, because its errors would repeat a password that was given by mistake.
+/// Parses `KEY=VALUE` arguments. This is not left to clap, because its errors would echo a password
+/// that was given by mistake.
 fn pairs(arguments: &[String]) -> Result<Vec<(&'static str, String)>> {
     let mut pairs = Vec::new();
     for argument in arguments {
@@ -215,7 +216,8 @@ fn pairs(arguments: &[String]) -> Result<Vec<(&'static str, String)>> {
     Ok(pairs)
 }
 
-/// Paths become absolute, so that the profile works in every directory.
+/// Applies the settings to a profile's text. Paths are made absolute, so that the profile works in
+/// every directory.
 fn changed(mut text: String, settings: Vec<(&str, String)>) -> Result<String> {
     for (key, mut value) in settings {
         if text::is_path(key) && !value.is_empty() {

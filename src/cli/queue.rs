@@ -1,6 +1,7 @@
 //! `ottla queue`: a share group together with its topics, its settings and its dead-letter topic.
 //!
-//! The cluster stores nothing else about a queue, so every share group is one, however it was created.
+//! The cluster stores nothing else about a queue, so every share group is a queue, however it was
+//! created.
 
 mod create;
 mod delete;

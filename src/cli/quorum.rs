@@ -1,4 +1,5 @@
-//! `ottla quorum`: who leads the metadata quorum, which roles its members have, and how far they are.
+//! `ottla quorum`: shows the leader of the metadata quorum, and the role and the lag of each
+//! member.
 
 mod change;
 pub mod recover;
@@ -23,7 +24,7 @@ use super::output::{Report, Table, optional, print, printable};
 use super::topic::topic_id;
 use super::value::rfc3339;
 
-/// What Kafka calls the quorum's log in its protocol.
+/// The topic name of the quorum's log in Kafka's protocol.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 const LEADER: &str = "leader";
@@ -123,7 +124,8 @@ pub(super) async fn run(command: Command) -> Result<()> {
     }
 }
 
-/// Asks for the quorum; whichever broker is asked, its leader answers.
+/// Describes the quorum. Whichever broker receives the request, the answer comes from the quorum's
+/// leader.
 pub(super) async fn ask(client: &mut Client) -> Result<Quorum> {
     let (mut quorum, _) = describe(client).await?;
     let node_ids = quorum.members.iter().map(|one| one.id).collect();
@@ -186,7 +188,8 @@ impl Quorum {
         voters.map(|one| one.id).collect()
     }
 
-    /// The nodes that are about to get a vote. If the cluster does not say, each of its `live` brokers is a candidate.
+    /// The nodes that are about to get a vote. If the cluster does not report them, each of its
+    /// `live` brokers is a candidate.
     pub(super) fn awaited_voters(&self, mut live: Vec<i32>) -> Vec<i32> {
         if let Some(awaited) = &self.awaited_voters {
             return awaited.clone();
@@ -231,20 +234,22 @@ impl Quorum {
         self.awaited_voters = Some(described.awaited_voters);
     }
 
-    /// How far the slowest voter is behind, as far as the leader has heard of them.
+    /// The lag of the slowest voter, among those whose lag the leader knows.
     pub(super) fn lag_max(&self) -> Option<i64> {
         let voters = self.members.iter().filter(|one| one.role != OBSERVER);
         voters.filter_map(|one| one.lag).max()
     }
 
-    /// Says which voters are missing, if the leader has lost its majority. A node of an older release still answers as the
-    /// leader then. Its own entry gives the time on its clock.
+    /// Describes the missing voters if the leader has lost its majority. A node of an older release
+    /// still answers as the leader in that case. The leader's own entry supplies the current time
+    /// on its clock.
     fn lost_majority(&self) -> Option<String> {
         let silent = self.missing_among(&self.voters())?;
         Some(majority::describe(self.leader?, &silent))
     }
 
-    /// Those of `voters` that do not answer the leader, unless a majority of them does.
+    /// Returns the `voters` that do not respond to the leader, or `None` if a majority of them
+    /// does.
     fn missing_among(&self, voters: &[i32]) -> Option<Vec<i32>> {
         let leader = self.members.iter().find(|one| one.role == LEADER)?;
         let now = leader.last_fetch_ms?;

@@ -1,4 +1,5 @@
-//! `ottla quota`: how much users, client ids and addresses may use of each broker.
+//! `ottla quota`: limits how much of each broker's capacity users, client ids and addresses may
+//! use.
 
 mod entity;
 mod list;

@@ -1,7 +1,9 @@
-//! `ottla reassign`: partitions go to other brokers, and get more or fewer replicas.
+//! `ottla reassign`: moves partitions to other brokers, and changes their number of replicas.
 //!
-//! - A plan is a file of `kafka-reassign-partitions.sh`: each tool reads what the other one writes.
-//! - The controller carries moves out by itself. Every command here asks, prints and ends; none has to live on.
+//! - A plan has the file format of `kafka-reassign-partitions.sh`, so each tool can read the
+//!   other's plans.
+//! - The controller executes the moves by itself. No command has to keep running for a move to
+//!   finish.
 
 mod apply;
 mod auto;
@@ -53,7 +55,7 @@ pub(super) enum Command {
     Auto(auto::Options),
 }
 
-/// How far the moves are that are going on, in a line.
+/// Summarizes the moves in progress in one line.
 pub(super) async fn progress(client: &mut Client) -> Result<String> {
     let status = status::Status::ask(client, None).await?;
     Ok(if status.is_empty() {
@@ -73,7 +75,7 @@ pub(super) async fn note_additions(client: &Client, metadata: &mut Metadata) {
         .filter_map(|it| it.leader)
         .find_map(|id| metadata.brokers.get(&id));
     let Some(leader) = leader else { return };
-    // The question gets its own connection, because later requests would wait behind it after a timeout.
+    // Use a separate connection, because after a timeout later requests would wait behind this one.
     let mut client = client.only(leader.address.clone());
     let Ok(Ok(ongoing)) = tokio::time::timeout(TIMEOUT, moves::ongoing(&mut client)).await else {
         return;

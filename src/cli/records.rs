@@ -95,7 +95,7 @@ impl FetchedSchema {
         self.imports.bytes
     }
 
-    /// Takes long for a large schema.
+    /// Parses the schema. This is slow for a large schema.
     ///
     /// # Errors
     /// [`SchemaFailure::Unusable`].
@@ -105,7 +105,8 @@ impl FetchedSchema {
     }
 }
 
-/// The lookup comes first, because it also works in a subject that is read-only.
+/// Returns the id of a schema text, and registers the text if that is needed and allowed. The
+/// lookup comes first, because it also works in a read-only subject.
 async fn id_of(
     registry: &mut Registry,
     subject: &str,
@@ -134,10 +135,10 @@ fn is_not_found(error: &Error) -> bool {
         .is_some_and(|it: &Refusal| it.status == 404)
 }
 
-/// Whether `subject` lacks a schema, so that using it would register it. Changes nothing.
+/// Whether `subject` lacks this schema, so that using it would register it. Changes nothing.
 ///
 /// # Errors
-/// [`SchemaFailure`], also if the registry calls the new schema incompatible.
+/// [`SchemaFailure`], including when the registry reports the new schema as incompatible.
 pub async fn is_new_schema(
     client: Client,
     subject: &str,
@@ -168,7 +169,8 @@ pub async fn is_new_schema(
 }
 
 impl RestEncoder {
-    /// For checking values against a text that has no id yet. Its output must not be stored. Takes long for a large schema.
+    /// Creates an encoder that only validates values against a schema that has no id yet. Its
+    /// output must not be stored. This is slow for a large schema.
     ///
     /// # Errors
     /// [`SchemaFailure::Unusable`].

@@ -115,7 +115,8 @@ pub(crate) fn escaped(text: &str) -> String {
     text.bytes().map(piece).collect()
 }
 
-/// A subject as a segment of a path. The refused names would vanish from the path, which would then address all subjects.
+/// Encodes a subject as a path segment. The rejected names would vanish from the path, which would
+/// then address all subjects.
 pub(crate) fn segment(subject: &str) -> Result<String> {
     ensure!(
         !["", ".", ".."].contains(&subject),

@@ -1,4 +1,5 @@
-//! What the replicas of partitions hold and lack, as their brokers describe it. The metadata says neither.
+//! Asks the brokers which offsets their replicas hold and lack. The cluster metadata do not contain
+//! this.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,7 +26,8 @@ const OPEN_WITHIN: Duration = Duration::from_secs(5);
 /// A topic and the index of one of its partitions.
 pub(crate) type Name = (String, i32);
 
-/// A range of offsets. People see its first and last offset, and JSON has Kafka's exclusive end.
+/// A range of offsets. Tables show its first and last offset, whereas JSON has Kafka's exclusive
+/// end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Offsets {
     pub(crate) start_offset: i64,
@@ -50,7 +52,7 @@ pub(crate) enum State {
     Offline,
     /// The broker is fenced.
     Down,
-    /// The broker has not answered, or is too old to know the question.
+    /// The broker has not responded, or is too old to support the request.
     #[default]
     Unknown,
 }
@@ -293,7 +295,7 @@ pub(crate) fn unanswered(broker: i32, error: &ClientError) -> String {
     }
 }
 
-/// What the answers leave out. It is an error if no broker has answered.
+/// Returns a warning for each missing or truncated response. Fails if no broker has responded.
 pub(crate) fn gaps(answers: &Answers) -> anyhow::Result<Vec<String>> {
     let gaps = answers.iter().filter_map(|(broker, answer)| match answer {
         Err(error) => Some(unanswered(*broker, error)),

@@ -1,10 +1,10 @@
-//! The signals that ask a command to end.
+//! The signals that ask a command to stop.
 
 use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Catches the signals, so that they no longer end the process.
+/// Catches the signals, so that they no longer terminate the process.
 pub(super) struct Stops {
     interrupt: Signal,
     terminate: Option<Signal>,

@@ -1,9 +1,13 @@
-//! Which cluster a command addresses. A profile, and `bootstrap.servers` of `--command-config`, fill in the flags that were not given.
+//! Decides which cluster a command addresses. A profile, and `bootstrap.servers` of
+//! `--command-config`, fill in the flags that were not given.
 //!
-//! - This happens once, before the command runs, so a command sees only its flags. A command inside a node does not pass through here.
-//! - The current profile is set aside if anything else names a cluster, so its login never goes to another cluster by accident. The
-//!   profile of `OTTLA_PROFILE` is set aside for `--bootstrap` and `OTTLA_BOOTSTRAP`.
-//! - A flag overrides a variable. That includes `--profile`, with which the connection variables are ignored.
+//! - This happens once, before the command runs, so a command sees only its flags. A command inside
+//!   a node skips this step.
+//! - The current profile is ignored if anything else names a cluster, so its login is never sent to
+//!   another cluster by accident. The profile of `OTTLA_PROFILE` is ignored if `--bootstrap` or
+//!   `OTTLA_BOOTSTRAP` is given.
+//! - A flag overrides a variable. That includes `--profile`, with which the connection variables
+//!   are ignored.
 //! - If nothing names a cluster, a command in a node's container addresses that node.
 
 use std::ffi::OsString;
@@ -52,7 +56,8 @@ impl Given<'_> {
         self.source("profile") != Some(ValueSource::CommandLine)
     }
 
-    /// Whether the flag with this long name, or its variable, has a value that counts.
+    /// Whether the flag with this long name is set, either on the command line or by a variable
+    /// that is not ignored.
     fn has(&self, flag: &str) -> bool {
         match self.source(&flag.replace('-', "_")) {
             Some(ValueSource::CommandLine) => true,
@@ -79,7 +84,8 @@ impl Given<'_> {
         Some((brokers.cloned().collect(), origin.to_owned()))
     }
 
-    /// Whether a profile's value for this flag gives way. A login, and a certificate with its key, are replaced as a whole.
+    /// Whether the given flags and variables override a profile's value for this flag. A login, and
+    /// a certificate with its key, are replaced as a whole.
     fn replaces(&self, flag: &str, profile: &Profile) -> bool {
         let user = self.matches.get_one::<String>("user").map(String::as_str);
         let has_login = (self.has("user") && user != profile.get("user"))
@@ -170,7 +176,7 @@ pub(crate) fn choose(root: &Command, line: &Line, matches: ArgMatches) -> Result
     })
 }
 
-/// The profile to use, or a notice that says why the current profile is set aside.
+/// The profile to use, or a notice that says why the current profile is ignored.
 fn profile_in_use(given: &Given<'_>) -> Result<(Option<Profile>, Option<String>)> {
     match given.matches.get_one::<String>("profile") {
         Some(name) if name.is_empty() => return Ok((None, None)),
@@ -228,7 +234,7 @@ fn choose_brokers(
         }
         return Ok((listed, None));
     };
-    // The file's list is not needed here, so a fault in it is no reason to fail.
+    // Ignore errors in the file's broker list, because that list is not used here.
     let warning = file.and_then(|file| {
         let listed = credentials::bootstrap_servers(&file).ok()?;
         let differs = !listed.is_empty() && brokers.iter().any(|one| !listed.contains(one));

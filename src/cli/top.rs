@@ -1,4 +1,5 @@
-//! `ottla top`: what is going on now. Every broker reports what it leads and coordinates, and the rows are added up here.
+//! `ottla top`: the cluster's current activity. Each broker reports on the partitions that it leads
+//! and the groups that it coordinates, and the command adds up the rows.
 
 mod tables;
 
@@ -22,18 +23,19 @@ use tokio::task::JoinSet;
 use super::output::{CLEAR, OutputFormat, Report as _, Stdout, classify, print, printable};
 use super::{Reporting, message, say, value};
 
-/// What is shown if no section is named.
+/// The sections that are shown by default.
 const OVERVIEW: [Section; 4] = [
     Section::Topics,
     Section::Partitions,
     Section::Clients,
     Section::Groups,
 ];
-/// Lines of a section that are no rows: the header, the count of hidden rows, a blank one.
+/// The lines of a section other than its rows: the header, the count of hidden rows, and a blank
+/// line.
 const LINES_AROUND: usize = 3;
 
 const TOO_OLD: &str = "it reports no rates: it is Apache Kafka, or an older ottla";
-/// A broker that hangs holds up a live view no longer than this.
+/// A broker that hangs delays a live view by no more than this.
 const LIVE_ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Args)]
@@ -118,7 +120,8 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     }
 }
 
-/// A cluster that has answered once is asked again whatever happens.
+/// Refreshes the view continuously. Once the cluster has responded, later errors are shown and do
+/// not stop the command.
 async fn watch(options: &Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let mut top = Ok(look(&mut client, options).await?);
@@ -236,7 +239,8 @@ fn uncounted(rows: &[LogRow], kind: &str, count: fn(&LogRow) -> usize) -> Option
         .then(|| format!("partitions {kind} are not counted, in {}", listed(topics)))
 }
 
-/// Says why named topics have no row. Brokers leave out a forbidden topic just like one that does not exist.
+/// Explains why named topics have no row. Brokers omit a forbidden topic just as they omit one that
+/// does not exist.
 async fn absent_topics(
     client: &mut Client,
     names: &[String],
@@ -284,7 +288,7 @@ pub(crate) async fn mirrors_of(
 /// The name of an entry, and its row as JSON.
 type Entry = (String, String);
 
-/// The rows of one broker, and its reason if some may be missing.
+/// The rows from one broker, and the broker's explanation if some may be missing.
 async fn ask(
     link: &Link,
     section: Section,
@@ -324,7 +328,8 @@ impl Top {
     }
 
     fn take(&mut self, section: Section, rows: &[Entry]) -> Result<()> {
-        /// `name` gives a row what its entry is named after, if it lacks that.
+        /// Parses the rows. `name` copies an entry's name into its row, for rows whose JSON lacks
+        /// it.
         fn read<T: DeserializeOwned>(
             into: &mut Option<Vec<T>>,
             rows: &[Entry],
@@ -357,7 +362,8 @@ impl Top {
         }
     }
 
-    /// Adds up what several brokers say of one topic or client, and sorts. Rows that tie are in the order of their names.
+    /// Adds up the rows that several brokers report for one topic or client, and sorts them. Ties
+    /// are ordered by name.
     fn arrange(&mut self, order: Order) {
         let by = |rate: f64, size: f64| {
             if order == Order::Rate {
@@ -391,7 +397,8 @@ impl Top {
             sort(rows, |row| [row.bytes_in + row.bytes_out, row.requests]);
         }
         if let Some(rows) = &mut self.client_metrics {
-            // A client that has changed its broker is on both for a while: its latest push counts.
+            // A client that has switched brokers appears on both for a while, so use its latest
+            // push.
             let key = |row: &ClientInstance| (row.client_id.clone(), row.instance_id.clone());
             merge(rows, key, |all, row| {
                 match row.pushed_at_ms.cmp(&all.pushed_at_ms) {

@@ -85,7 +85,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
     }
 }
 
-/// What became of each topic that a command was to change.
+/// The outcome for each topic that a command was asked to change.
 #[derive(Debug, Default, Serialize)]
 struct Outcomes {
     topics: Vec<TopicOutcome>,
@@ -119,7 +119,8 @@ impl Outcomes {
         });
     }
 
-    /// The broker's own words where it has some, else the code's sentence.
+    /// Records a failure with the broker's message, or with the code's default message if there is
+    /// none.
     fn failed(&mut self, topic: impl Into<String>, code: ErrorCode, message: Option<&str>) {
         let message = message.filter(|text| !text.is_empty());
         self.topics.push(TopicOutcome {
@@ -132,7 +133,7 @@ impl Outcomes {
         });
     }
 
-    /// Prints what happened; an error if anything failed, so that the exit code says so.
+    /// Prints the outcomes. Returns an error if any topic failed, so that the exit code shows it.
     fn finish(&self, format: OutputFormat, action: &str) -> Result<()> {
         print(self, format)?;
         let failed = self
@@ -142,7 +143,7 @@ impl Outcomes {
             .count();
         if failed > 0 {
             let errors: String = self.topics.iter().filter_map(|topic| topic.error).collect();
-            // The broker uses Kafka's sentence, which does not name the way out.
+            // The broker returns Kafka's message, which does not say how to fix the problem.
             let no_store = Some(TopicConfigError::RemoteStorage.to_string());
             let advice = if self.topics.iter().any(|topic| topic.message == no_store) {
                 "; tiered storage needs remote.storage.url on all ottla brokers"

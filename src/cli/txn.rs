@@ -1,4 +1,5 @@
-//! `ottla txn`: transactions as their coordinators know them, and those that no coordinator knows.
+//! `ottla txn`: the transactions that coordinators know, and the hanging ones that no coordinator
+//! knows.
 
 mod abort;
 mod describe;

@@ -1,6 +1,6 @@
-//! `ottla user`: those who log in with a password (SCRAM).
+//! `ottla user`: manages the users that log in with a password (SCRAM).
 //!
-//! A request may change a user once, so each mechanism takes a request of its own.
+//! One request can change a user only once, so each mechanism needs its own request.
 
 mod delete;
 mod export;
@@ -78,7 +78,7 @@ pub(crate) async fn alter(
     Ok(())
 }
 
-/// Takes away the user's password under one mechanism.
+/// Deletes the user's password for one mechanism.
 pub(crate) async fn forget(client: &mut Client, name: &str, hash: ScramHash) -> Result<()> {
     let request = AlterUserScramCredentialsRequest {
         deletions: vec![ScramCredentialDeletion {
@@ -96,7 +96,7 @@ fn no_such_user(name: &str) -> anyhow::Error {
     )
 }
 
-/// What became of each user that a command was to change.
+/// The outcome for each user that a command was asked to change.
 #[derive(Debug, Default, Serialize)]
 struct Outcomes {
     users: Vec<Outcome>,

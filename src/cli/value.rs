@@ -1,6 +1,7 @@
-//! Small values on the command line: `key=value`, durations, sizes, moments, escapes.
+//! Parses small values on the command line: `key=value`, durations, sizes, times and escapes.
 //!
-//! Every parser takes the whole text or refuses it with what it expected.
+//! Every parser either accepts the whole text, or rejects it with a description of the expected
+//! form.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -148,7 +149,7 @@ pub(crate) fn absolute_moment_ms(text: &str) -> Result<i64, String> {
     if let Ok(timestamp) = text.parse::<Timestamp>() {
         return Ok(timestamp.as_millisecond());
     }
-    // A civil time takes a zone in brackets and does not heed it.
+    // Reject a zone in brackets, because the parser for civil times would accept and ignore it.
     let civil = Some(text).filter(|text| !text.contains('['));
     let civil = civil.and_then(|text| {
         let midnight = |date: Date| date.to_datetime(jiff::civil::Time::midnight());
@@ -163,7 +164,8 @@ pub(crate) fn absolute_moment_ms(text: &str) -> Result<i64, String> {
     })
 }
 
-/// A bare number below is more likely a year, a date without dashes, or in seconds: 3 March 1973.
+/// 3 March 1973. A smaller bare number is more likely a year, a date without dashes, or a time in
+/// seconds.
 const BARE_MS_MIN: i64 = 100_000_000_000;
 
 /// The milliseconds since a moment, or 0 if it lies in the future.
@@ -201,11 +203,12 @@ pub(crate) fn escaped_bytes(text: &str) -> Result<Bytes, String> {
     Ok(Bytes(bytes))
 }
 
-/// Bytes given as an escaped string. A type of its own: clap reads a `Vec<u8>` as a list.
+/// Bytes given as an escaped string. This is a separate type because clap reads a `Vec<u8>` as a
+/// list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Bytes(pub(crate) Vec<u8>);
 
-/// The byte that stands after a backslash.
+/// Parses the escape sequence after a backslash, and returns its byte.
 pub(crate) fn escape(rest: &mut std::str::Chars<'_>) -> Result<u8, String> {
     match rest.next() {
         Some('n') => Ok(b'\n'),
@@ -228,7 +231,7 @@ pub(crate) fn escape(rest: &mut std::str::Chars<'_>) -> Result<u8, String> {
     }
 }
 
-/// One of some names: in any case, with or without dashes, as people write them.
+/// Matches `text` against the `known` names, ignoring case, dashes and underscores.
 pub(crate) fn one_of(known: &[&'static str], text: &str) -> Result<&'static str, String> {
     let plain = text.replace(['-', '_'], "");
     let found = known.iter().find(|one| one.eq_ignore_ascii_case(&plain));
@@ -296,8 +299,8 @@ mod tests {
         }
     }
 
-    /// Kafka's tools read it so. In the zone of the machine one command would mean other records
-    /// on other machines.
+    /// Kafka's tools do the same. With the local time zone, the same command would select different
+    /// records on different machines.
     #[test]
     fn a_moment_without_a_zone_is_in_utc() {
         for text in [
@@ -319,7 +322,8 @@ mod tests {
         assert!(moment_ms("-15min").unwrap_err().contains("duration"));
     }
 
-    /// 2026 was taken for two seconds after the beginning of 1970: before every record.
+    /// As milliseconds, 2026 would be two seconds after the start of 1970, and so before every
+    /// record.
     #[test]
     fn a_year_or_seconds_are_not_milliseconds() {
         for bad in ["2026", "20260131", "1769846400", "99999999999", "-1000"] {

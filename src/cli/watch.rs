@@ -12,7 +12,8 @@ use crate::value::rfc3339;
 
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// A report has changed if its `summary` has. An error is shown after the word `failure`, and does not end the command.
+/// A report counts as changed if its `summary` has changed. An error is shown after the text
+/// `failure`, and does not stop the command.
 pub(crate) async fn watch<R: Report>(
     look: impl AsyncFnMut() -> Result<R>,
     summary: fn(&R) -> Result<String>,

@@ -1,4 +1,4 @@
-//! `ottla acl add`. An ACL that exists is fine.
+//! `ottla acl add`. Adding an ACL that already exists is not an error.
 
 use anyhow::{Context as _, Result};
 use ottla_client::{Client, told};

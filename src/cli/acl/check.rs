@@ -1,4 +1,5 @@
-//! `ottla acl check`: runs the nodes' own rules on the cluster's ACLs and the settings of the node asked.
+//! `ottla acl check`: evaluates the nodes' own authorization rules, using the cluster's ACLs and
+//! the settings of the contacted node.
 
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -17,7 +18,7 @@ use super::{Row, Rules, words};
 use crate::output::{Report, print, printable};
 use crate::{Reporting, access, say};
 
-/// The answer is no; its line has been printed.
+/// The operation is denied. The command has already printed the verdict.
 #[derive(Debug, thiserror::Error)]
 #[error("denied")]
 pub(crate) struct Denied;
@@ -91,7 +92,7 @@ struct Checked<'a> {
     reason: String,
     /// The ACL that decided, if one did.
     acl: Option<Row<'a>>,
-    /// Whether the cluster denies what its rules deny.
+    /// Whether the cluster enforces its rules.
     enforced: bool,
 }
 
@@ -165,7 +166,7 @@ impl Checked<'_> {
     }
 }
 
-/// Kafka's defaults, for a broker that does not tell its settings.
+/// Returns Kafka's defaults, for a broker that does not report its settings.
 fn assumed() -> AccessStatus {
     say(
         "this broker does not report its super.users and allow.everyone.if.no.acl.found: only the ACLs are checked",

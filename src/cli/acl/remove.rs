@@ -1,4 +1,5 @@
-//! `ottla acl remove`. Exactly the ACLs that were shown go, not one that somebody adds meanwhile.
+//! `ottla acl remove`. It removes exactly the ACLs that it has shown, and none that were added in
+//! the meantime.
 
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{Client, told};

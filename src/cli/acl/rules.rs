@@ -29,7 +29,7 @@ impl Rules {
         Ok(Self { config, acls })
     }
 
-    /// Without `host`, only the ACLs for every address apply.
+    /// Without `host`, only the ACLs that cover all addresses apply.
     pub(crate) fn judge(
         &self,
         principal: &str,
@@ -39,7 +39,7 @@ impl Rules {
     ) -> Verdict<'_> {
         let authorizer = Authorizer {
             config: &self.config,
-            // The status has it among the super users.
+            // The node's status already lists the administrator among the super users.
             administrator: None,
             acls: &self.acls,
         };

@@ -1,4 +1,5 @@
-//! The flags that `add`, `list` and `remove` share: the ACLs that they spell out, and those that they match.
+//! The flags that `add`, `list` and `remove` share. They either expand to a list of ACLs or filter
+//! existing ones.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,7 +14,8 @@ use ottla_metadata::schemas::{ACL_PREFIX, topic_of_subject};
 
 use super::words;
 
-/// What the ACLs of one command may take in memory: flags multiply. It is enough for 100 000 of them.
+/// The memory limit for the ACLs of one command, which creates one ACL for each combination of
+/// flags. It allows about 100 000 ACLs.
 const SIZE_MAX: usize = 16 << 20;
 
 #[derive(Debug, clap::Args)]
@@ -59,7 +61,7 @@ pub(super) struct Selection {
     prefixed: bool,
 }
 
-/// What a name without `--prefixed` matches.
+/// Which ACLs a name matches when `--prefixed` is not given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reach {
     /// The ACLs with this literal name.
@@ -69,7 +71,7 @@ pub(super) enum Reach {
 }
 
 impl Selection {
-    /// Whether it matches every ACL, or every prefixed one.
+    /// Whether the selection matches every ACL, or every prefixed ACL.
     pub(super) fn is_open(&self) -> bool {
         self.principals().next().is_none()
             && self.resources().next().is_none()
@@ -77,7 +79,7 @@ impl Selection {
             && self.operation.is_empty()
     }
 
-    /// Each principal with each host, operation and resource.
+    /// Returns one ACL for each combination of principal, host, operation and resource.
     pub(super) fn spelled_out(&self) -> Result<Vec<Acl>> {
         if self.principals().next().is_none() {
             bail!("no user is given: add --allow USER or --deny USER");
@@ -126,7 +128,7 @@ impl Selection {
         Ok(acls.into_iter().collect())
     }
 
-    /// What the flags leave out matches everything.
+    /// An omitted flag matches any value.
     pub(super) fn matches(&self, acl: &Acl, reach: Reach) -> bool {
         let is_resource = |(kind, pattern, name): (ResourceType, PatternType, &str)| {
             let filter = AclFilter {
@@ -176,7 +178,7 @@ impl Selection {
         allowed.chain(self.deny.iter().map(|who| (Permission::Deny, &**who)))
     }
 
-    /// A host's name would never match, and a rule that denies it would protect nothing.
+    /// Rejects host names. They would never match, so a rule that denies one would protect nothing.
     fn hosts(&self) -> Result<Vec<&str>> {
         for host in &self.host {
             if host != WILDCARD && host.parse::<IpAddr>().is_err() && host.parse::<IpNet>().is_err()
@@ -232,7 +234,7 @@ impl Selection {
     }
 }
 
-/// A star is a wildcard only as a whole literal name.
+/// A `*` is a wildcard only if it is the whole name and the pattern is literal.
 fn check_name(pattern: PatternType, name: &str) -> Result<()> {
     if name.ends_with(WILDCARD) && (name != WILDCARD || pattern == PatternType::Prefixed) {
         bail!(

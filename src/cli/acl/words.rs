@@ -1,4 +1,4 @@
-//! Principals, operations and resources as people write them.
+//! Parses principals, operations and resources from the command line.
 
 use anyhow::{Result, bail};
 use ottla_metadata::acl::{Operation, ResourceType};
@@ -39,7 +39,7 @@ pub(super) fn subject(name: &str) -> Result<String, &'static str> {
     Ok(acl_name(name))
 }
 
-/// Whether a word is Kafka's name in any case, with or without dashes and underscores.
+/// Whether `word` equals Kafka's `name`, ignoring case, dashes and underscores.
 pub(super) fn is_named(word: &str, name: &str) -> bool {
     word.replace(['-', '_'], "").eq_ignore_ascii_case(name)
 }
@@ -50,7 +50,7 @@ pub(crate) fn operation(word: &str) -> Result<Operation, String> {
         .ok_or_else(|| format!("expected one of {}", joined(Operation::ALL)))
 }
 
-/// Refuses an operation that no request does to such a resource, as `kafka-acls` does.
+/// Rejects an operation that does not apply to this type of resource, as `kafka-acls` does.
 pub(crate) fn check_fit(operation: Operation, kind: ResourceType) -> Result<()> {
     use Operation::{
         All, Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,

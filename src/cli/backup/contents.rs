@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::output::{Report, Table, optional, printable};
 use crate::value::rfc3339;
 
-/// A line spells out the offsets of at most this many partitions, and this many groups.
+/// The maximum number of partitions, and of groups, whose offsets one line lists.
 const SHOWN_MAX: usize = 8;
 
 #[derive(Serialize)]

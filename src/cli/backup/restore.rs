@@ -1,4 +1,4 @@
-//! `ottla backup restore`: one topic comes back into the running cluster.
+//! `ottla backup restore`: restores one topic into the running cluster.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The source of a benchmark's producer: generated records, each when it is due.
+//! The record source for a benchmark's producer. It generates each record when that record is due.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,7 +13,8 @@ use super::pace::Pace;
 use super::payload::Payloads;
 use crate::produce::{Sender, Source};
 
-/// Bytes that are generated before answers get a turn, and what a record counts for beside its value.
+/// The number of bytes generated before the producer handles responses again, and the overhead
+/// counted for each record in addition to its value.
 const TURN_BYTES: usize = 256 << 10;
 const RECORD_OVERHEAD: usize = 16;
 
@@ -23,7 +24,7 @@ pub(super) struct Load<'m> {
     sent: u64,
     /// Sleeps until the next record is due. The runtime's timer would add a millisecond to every latency.
     alarm: Option<JoinHandle<()>>,
-    /// Measures acknowledgements, if those are what the benchmark is about.
+    /// Set if the benchmark measures the latency of acknowledgements.
     meter: Option<&'m mut Meter>,
     /// Due time and size of each record that the meter waits for, by partition, oldest first.
     unacknowledged: BTreeMap<i32, VecDeque<(Duration, usize)>>,

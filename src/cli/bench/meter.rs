@@ -1,4 +1,5 @@
-//! Counts a benchmark's records and their latencies, shows its progress on a terminal, and makes its report.
+//! Counts a benchmark's records and their latencies, shows progress on a terminal, and builds the
+//! report.
 
 #![expect(
     clippy::cast_precision_loss,
@@ -16,7 +17,7 @@ use serde::Serialize;
 
 use crate::output::{Report, Table, optional};
 
-/// Longer latencies count as this one: an hour, in microseconds.
+/// One hour, in microseconds. Longer latencies are recorded as this value.
 const LATENCY_MAX: u64 = 3_600_000_000;
 const SIGNIFICANT_DIGITS: u8 = 3;
 
@@ -27,7 +28,8 @@ pub(super) struct Meter {
     /// In microseconds.
     latencies: Histogram<u64>,
     progress: ProgressBar,
-    /// The count at which progress is shown next: showing it reads the clock, which costs more than a small record.
+    /// The record count at which progress is next updated. An update reads the clock, which costs
+    /// more than handling a small record.
     show_at: u64,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     pub(super) start: Duration,
-    /// Records a second; without it each record is due when there is room for it.
+    /// Records per second. If `None`, each record is due as soon as there is room for it.
     pub(super) rate: Option<NonZeroU64>,
     /// The run ends at this count or after the duration, whichever comes first.
     pub(super) records: u64,

@@ -1,11 +1,12 @@
-//! The values of a benchmark's records: pieces of one generated block, each stamped with its run and the time it was due.
+//! Generates the values of a benchmark's records. Each is a slice of one block, stamped with the
+//! run's id and the record's due time.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The run's id and the due time, eight bytes each.
 pub(super) const STAMP_BYTES: usize = 16;
-/// Larger than a batch, so that no codec finds a value twice.
+/// Larger than a batch, so that the compression codec never sees the same value twice.
 const BLOCK_BYTES: usize = 4 << 20;
 const WORDS: [&str; 8] = [
     "order", "payment", "user", "cart", "item", "session", "query", "retry",
@@ -19,7 +20,7 @@ pub(super) enum Content {
     Random,
 }
 
-/// Tells this run's records from others in the same topic.
+/// Distinguishes this run's records from others in the same topic.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Run([u8; 8]);
 
@@ -35,7 +36,7 @@ pub(super) struct Payloads {
     run: Run,
     block: Vec<u8>,
     position: usize,
-    /// The next size is in front.
+    /// The value sizes, used in rotation. The next one is at the front.
     sizes: VecDeque<usize>,
     value: Vec<u8>,
 }
@@ -67,7 +68,7 @@ impl Payloads {
         self.run
     }
 
-    /// The next value. One that is shorter than a stamp has as much of it as fits.
+    /// Returns the next value. The stamp is truncated if the value is too short for it.
     pub(super) fn next(&mut self, due: Duration) -> &[u8] {
         let size = self.sizes.pop_front().unwrap_or_default();
         self.sizes.push_back(size);

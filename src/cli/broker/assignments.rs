@@ -1,4 +1,4 @@
-//! The setting that says what a broker is given to do.
+//! The setting that determines whether a broker is assigned replicas and leaderships.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,8 @@ use ottla_platform::collect::CollectTree as _;
 
 use crate::configs::{self, Change, Kind};
 
-/// The brokers that are not given everything, with what they are given. That is `unknown` if the user may not read the setting.
+/// Returns the setting's value for each broker whose assignments are restricted. The value is
+/// `unknown` if the user may not read the setting.
 pub(crate) async fn of_all(
     client: &mut Client,
     cluster: &Cluster,
@@ -46,15 +47,15 @@ pub(crate) async fn drained(client: &mut Client, cluster: &Cluster) -> Result<BT
     Ok(all.into_keys().collect_tree())
 }
 
-/// Also true of a broker that has left.
+/// Also returns true for a broker that has already left the cluster.
 pub(super) async fn is_decommissioned(client: &mut Client, id: i32) -> Result<bool> {
     let set = configs::described(client, Kind::Broker, &[id.to_string()], &[ASSIGNMENTS]).await?;
     Ok(set.iter().any(|(_, given)| given == "none"))
 }
 
-/// Says what brokers are given to do; `None` is everything.
+/// Sets the assignments of the brokers. `None` removes the restriction.
 pub(super) async fn set(client: &mut Client, brokers: &[i32], value: Option<&str>) -> Result<()> {
-    // All of them or none.
+    // Validate first, so that either all brokers change or none.
     validate(client, brokers, value).await?;
     configs::alter(client, &changes(brokers, value), false, "broker").await
 }

@@ -1,4 +1,5 @@
-//! `ottla broker config`: the settings of running brokers. Each broker is asked for its own, because only it knows its file.
+//! `ottla broker config`: the settings of running brokers. The command asks each broker separately,
+//! because only that broker knows its configuration file.
 
 mod change;
 
@@ -153,7 +154,8 @@ async fn of_brokers(client: &mut Client, id: Option<i32>) -> Result<(Vec<Setting
     Ok((settings.collect(), outcome))
 }
 
-/// Whether ottla acts on a value from this source. Some settings take effect only if they are given at start.
+/// Whether ottla acts on a value from this source. Some settings take effect only if they are given
+/// at startup.
 fn is_used(key: &str, source: &str) -> bool {
     let is_dynamic = [configs::OF_ONE_BROKER, configs::OF_ALL_BROKERS].contains(&source);
     broker_keys::find_given(key)

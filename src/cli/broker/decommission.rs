@@ -1,7 +1,7 @@
-//! `ottla broker decommission`: a broker leaves the cluster for good.
+//! `ottla broker decommission`: removes a broker from the cluster permanently.
 //!
-//! The controller does all of it, whether this command lives on or not. `recommission` takes it back as long as the broker is
-//! registered, and lets it in anew later.
+//! The controller does all the work, even if this command exits. `recommission` cancels the removal
+//! while the broker is still registered, and afterwards allows the broker to join again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::reassign::{
 };
 use crate::{Connect, confirm, say, value};
 
-/// Between two looks at how far it is.
+/// The interval between progress checks.
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
@@ -50,7 +50,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let id = options.broker;
     let mut client = options.connect.client()?;
     let has_begun = assignments::is_decommissioned(&mut client, id).await?;
-    // An earlier run of this command may have left its throttle to this one.
+    // An earlier run of this command may have left a throttle for this run to remove.
     let was_throttled = has_begun && is_limited(&mut client, id).await?;
     let is_throttled = was_throttled || options.throttle.is_some();
     let mut kept = BTreeSet::new();
@@ -124,7 +124,7 @@ async fn is_registered(client: &mut Client, id: i32) -> Result<bool> {
     Ok(cluster.brokers.iter().any(|broker| broker.id == id))
 }
 
-/// Returns once the broker is not registered any more. A cluster that does not answer for a moment is asked again.
+/// Waits until the broker is no longer registered. Retries if the cluster does not respond.
 async fn wait(client: &mut Client, id: i32) -> Result<()> {
     let mut last = String::new();
     loop {

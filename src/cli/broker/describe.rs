@@ -1,4 +1,4 @@
-//! `ottla broker describe`: one broker, its disks, and what takes room there.
+//! `ottla broker describe`: one broker, its disks, and the space that each topic uses on them.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -29,11 +29,12 @@ struct Described {
     rack: Option<String>,
     /// `live` or `fenced`
     state: &'static str,
-    /// What it is given to do: `all`, `replicas`, `none`, or `unknown` if the user may not read its settings
+    /// The broker's assignments: `all`, `replicas`, `none`, or `unknown` if the user may not read
+    /// its settings.
     assignments: String,
     leaders: usize,
     replicas: usize,
-    /// Null if the broker does not tell it
+    /// Null if the broker does not report its release.
     release: Option<String>,
     /// Null if the broker does not answer
     directories: Option<Vec<Directory>>,
@@ -44,11 +45,11 @@ struct Described {
 #[derive(Debug, Serialize)]
 struct Directory {
     path: String,
-    /// Kafka's name of what is wrong with it
+    /// Kafka's name for the directory's error, if any.
     error: Option<&'static str>,
     /// Whether `cordoned.log.dirs` keeps new replicas out of it
     cordoned: bool,
-    /// What its replicas take
+    /// The total size of the replicas in the directory.
     log_bytes: u64,
     /// Null if it is not known
     free_bytes: Option<u64>,
@@ -95,7 +96,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     print(&described, options.reporting.format())
 }
 
-/// What lies where; `None` if the broker does not answer.
+/// Returns the broker's directories and the size of each topic, or `None` if the broker does not
+/// respond.
 async fn directories(client: &Client, id: i32) -> Option<(Vec<Directory>, Vec<Topic>)> {
     let mut directories = Vec::new();
     let mut topics: BTreeMap<String, (usize, u64)> = BTreeMap::new();
@@ -103,7 +105,7 @@ async fn directories(client: &Client, id: i32) -> Option<(Vec<Directory>, Vec<To
         for (topic, _) in dir.logs.keys() {
             topics.entry(topic.clone()).or_default().0 += 1;
         }
-        // The copy of a log that moves here takes room, and is no other replica.
+        // The copy of a log that is moving here uses space, but does not count as another replica.
         let mut log_bytes = 0;
         for ((topic, _), size) in dir.logs.into_iter().chain(dir.futures) {
             topics.entry(topic).or_default().1 += size;

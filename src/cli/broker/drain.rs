@@ -1,4 +1,5 @@
-//! `ottla broker drain` and `recommission`: leaderships go, and may come back.
+//! `ottla broker drain` and `recommission`: move leaderships off a broker, and allow them to
+//! return.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::dry_run::DryRun;
 use crate::output::{Report, Table, joined, print};
 use crate::{Reporting, say, value};
 
-/// Between two looks at who leads.
+/// The interval between checks of the partition leaders.
 const PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Debug, clap::Args)]
@@ -49,7 +50,7 @@ struct Drained {
 #[derive(Debug, Serialize)]
 struct Left {
     id: i32,
-    /// Partitions that it leads because no other replica is in sync
+    /// The number of partitions that the broker still leads because no other replica is in sync.
     leaders: usize,
 }
 

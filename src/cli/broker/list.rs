@@ -1,4 +1,4 @@
-//! `ottla broker list`: the registered brokers and what each carries.
+//! `ottla broker list`: the registered brokers, with their replicas and leaderships.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -30,12 +30,13 @@ struct Listed {
     port: i32,
     /// `live` or `fenced`
     state: &'static str,
-    /// What it is given to do: `all`, `replicas`, `none`, or `unknown` if the user may not read its settings
+    /// The broker's assignments: `all`, `replicas`, `none`, or `unknown` if the user may not read
+    /// its settings.
     assignments: String,
     controller: bool,
     leaders: usize,
     replicas: usize,
-    /// Null if the broker does not tell it
+    /// Null if the broker does not report its release.
     release: Option<String>,
 }
 

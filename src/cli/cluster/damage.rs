@@ -26,14 +26,14 @@ pub(super) struct Damage {
     pub(super) in_doubt: BTreeSet<String>,
 }
 
-/// What a broker has done since it started.
+/// A broker's repair activity since it started.
 #[derive(Debug, Serialize)]
 struct Repairs {
     broker: i32,
     repaired_bytes: u64,
     skipped_offsets: u64,
     scrubbing: bool,
-    /// When the last scheduled scrub finished, which may have been before the start.
+    /// When the last scheduled scrub finished. This may be earlier than the broker's start.
     last_scrub_ms: Option<i64>,
 }
 
@@ -66,7 +66,7 @@ impl Damage {
         }
     }
 
-    /// One problem for each kind of trouble, with the command that deals with it.
+    /// Returns one problem for each kind of fault, with the command that deals with it.
     pub(super) fn problems(&self) -> Vec<Problem> {
         let placed = |states: &[State]| {
             let replicas = self.damaged_replicas.iter();

@@ -1,4 +1,5 @@
-//! Data directories that take no writes. No metadata tell of a full disk: each live broker is asked for its own.
+//! Finds the data directories that reject writes. The metadata do not show a full disk, so the
+//! command asks each live broker.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +20,9 @@ pub(super) struct BadDirectory {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum State {
-    /// Produce is refused until there is room.
+    /// Produce requests are rejected until space is freed.
     Full,
-    /// It failed, and is not used any more.
+    /// The directory has failed, and the broker no longer uses it.
     Failed,
 }
 
@@ -34,9 +35,10 @@ impl State {
     }
 }
 
-/// Asks the brokers of the last metadata. One that can't say counts as well: what it lacks is seen elsewhere.
+/// Asks the brokers from the latest metadata. A broker that does not respond counts as having no
+/// bad directory, because other checks report its failure.
 pub(super) async fn ask(client: &Client, brokers: &[i32]) -> Vec<BadDirectory> {
-    // No topics: what lies in the directories may take long to list.
+    // Ask for no topics, because listing the contents of the directories can be slow.
     let dirs = log_dirs::ask(client, brokers, Some(&BTreeMap::new())).await;
     let mut found: Vec<_> = dirs.into_iter().filter_map(bad).collect();
     found.sort_unstable();

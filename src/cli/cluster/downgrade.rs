@@ -57,7 +57,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         disabled: disabled.collect(),
     };
 
-    // Obstacles that no flag overcomes are reported first, so a refusal of the safe downgrade is about a loss.
+    // First report the obstacles that no flag overrides. If the safe downgrade is then rejected,
+    // the reason must be a loss of data.
     set_level(&mut client, to, Change::UnsafeDowngrade, true).await?;
     let mut change = Change::SafeDowngrade;
     if let Err(loss) = set_level(&mut client, to, change, true).await {

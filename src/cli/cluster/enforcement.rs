@@ -1,4 +1,5 @@
-//! Who would be denied what once an upgrade makes the authorizer count, as the nodes have noted it.
+//! The requests that would be denied once an upgrade enforces the authorizer, as recorded by the
+//! nodes.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -14,9 +15,9 @@ use crate::{access, message};
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Enforcement {
-    /// Of all nodes together.
+    /// The denials from all nodes.
     denials: BTreeSet<Denial>,
-    /// Whether followers could not fetch any more.
+    /// Whether followers would no longer be allowed to fetch.
     pub(super) stops_replication: bool,
     /// Nodes that have seen more denials than they remember.
     incomplete_nodes: Vec<i32>,

@@ -1,9 +1,10 @@
-//! `ottla cluster health`: one answer, as an exit code and a line that says what is missing.
+//! `ottla cluster health`: reports the cluster's health as an exit code and a line that says what
+//! is wrong.
 //!
-//! - The cluster is healthy if no problem is an error. Scripts read the standard output, so the problems' details and all warnings go
-//!   to the standard error.
-//! - A cluster that can't be asked is not healthy; with `--wait` it is asked again. So is one that refuses the login: the first
-//!   administrator appears a moment after the last node has started.
+//! - The cluster is healthy if no problem is an error. Scripts read the standard output, so the
+//!   problems' details and all warnings go to the standard error.
+//! - A cluster that is unreachable or rejects the login is not healthy. `--wait` retries in both
+//!   cases, because the first administrator is created shortly after the last node has started.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -20,17 +21,19 @@ use crate::credentials::Credentials;
 use crate::output::{OutputFormat, Report, print, printable};
 use crate::{message, problems, say, value};
 
-/// Between two looks of one that waits.
+/// The interval between checks with `--wait`.
 const PAUSE: Duration = Duration::from_millis(200);
-/// The least time that a node has for an answer, unless the whole timeout is shorter.
+/// The minimum time that a node has to respond, unless the overall timeout is shorter.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-/// How long the other bootstrap addresses have to name their cluster. They are allowed to be down.
+/// How long the other bootstrap addresses have to report their cluster id. It is not an error if
+/// they are down.
 const OTHERS_WITHIN: Duration = Duration::from_secs(1);
 
-/// Stands for a refused login while the command waits. The broker's own words would suggest a mistake where there may be none.
+/// Shown instead of a login failure while the command waits. The broker's own message would suggest
+/// a mistake where there may be none.
 const AWAITING_LOGIN: &str = "the login is not accepted yet; a new cluster creates its first administrator a moment after it starts";
 
-/// The cluster is not well; its line has been printed.
+/// The cluster is not healthy. The command has already printed the verdict.
 #[derive(Debug, thiserror::Error)]
 #[error("the cluster is not healthy")]
 pub(crate) struct Unhealthy;
@@ -124,7 +127,9 @@ fn answer_time(timeout: Duration) -> Duration {
         .min(timeout)
 }
 
-/// What is missing now, and whether that is a refused login. A node that waits for its cluster accepts and does not answer: the next one is asked then.
+/// Returns the current verdict, and whether the login was rejected. A node that is still waiting
+/// for its cluster accepts connections but does not respond, so each bootstrap address is tried in
+/// turn.
 async fn look(options: &mut Options, security: &Arc<Security>) -> (Verdict, bool) {
     let mut unreachable = None;
     for _ in 0..options.bootstrap.len() {

@@ -1,7 +1,9 @@
-//! `ottla cluster init`: writes the files of a secured cluster, without contacting any machine (decision 0060).
+//! `ottla cluster init`: writes the files of a secured cluster, without contacting any machine
+//! (decision 0060).
 //!
-//! `layout` adds the flags to what earlier runs have recorded. `keys`, `server` and `clients` make the texts, and `directory` decides which
-//! of them may be written. Nothing is written before all of that has succeeded.
+//! `layout` merges the flags into the layout that earlier runs have recorded. `keys`, `server` and
+//! `clients` generate the contents of the files, and `directory` decides which files may be
+//! written. Nothing is written until all these steps have succeeded.
 
 mod clients;
 mod directory;

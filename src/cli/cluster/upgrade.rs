@@ -1,8 +1,10 @@
-//! `ottla cluster upgrade`: has the cluster use what only its newer release knows, once every node has that release.
+//! `ottla cluster upgrade`: raises the feature level, once every node runs the newer release.
 //!
-//! - The level is the highest that the contacted broker knows. The controller refuses it while any broker lacks it.
-//! - Afterwards an older release can't open this cluster's metadata any more.
-//! - An authorizer that older releases ignored counts from then on, so the command says whom it would deny.
+//! - The target is the highest level that the contacted broker supports. The controller rejects it
+//!   while any broker lacks that level.
+//! - After the upgrade, an older release can no longer open this cluster's metadata.
+//! - An authorizer that older releases ignored is enforced from then on, so the command reports
+//!   whom it would deny.
 
 use std::io::{self, Write};
 
@@ -44,12 +46,12 @@ pub(crate) struct Options {
 
 #[derive(Debug, Serialize)]
 struct Upgrade {
-    /// The level before.
+    /// The level before the upgrade.
     from: i16,
     /// The level that was asked for.
     to: i16,
     dry_run: bool,
-    /// Set if an authorizer begins to count with this upgrade.
+    /// Set if this upgrade starts to enforce an authorizer.
     enforcement: Option<Enforcement>,
 }
 
@@ -139,9 +141,10 @@ pub(super) async fn run(options: Options) -> Result<()> {
         enforcement: None,
     };
 
-    // A cluster without a level is new, and enforces already.
+    // A cluster without a level is new, and already enforces its authorizer.
     if upgrade.adds(Feature::Security) {
-        // Checked first, so that the list also tells whether the one who asks may still change the cluster.
+        // Validate the upgrade first, so that the denials also show whether this user may still
+        // change the cluster.
         set_level(&mut client, upgrade.to, Change::Upgrade, true).await?;
         upgrade.enforcement = Enforcement::ask(&mut client).await?;
     }
@@ -206,7 +209,8 @@ pub(super) async fn set_level(
 }
 
 impl Upgrade {
-    /// Whether the cluster gets the feature with this upgrade. A new cluster, which has no level yet, gets it by itself.
+    /// Whether this upgrade enables the feature. A new cluster, which has no level yet, enables it
+    /// automatically.
     fn adds(&self, feature: Feature) -> bool {
         let since = feature.level().cast_signed();
         (1..since).contains(&self.from) && self.to >= since

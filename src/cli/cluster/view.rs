@@ -1,8 +1,9 @@
-//! What the brokers say of the whole cluster, put together.
+//! Combines the brokers' responses into one view of the whole cluster.
 //!
-//! - A quorum that can't be asked is one without a leader: the rest is shown all the same. Being denied the
-//!   question is an error.
-//! - The command also derives the errors from Kafka's own requests, so that it can judge older nodes, and a cluster without a controller.
+//! - If the quorum cannot be queried, it is shown as having no leader, and the rest of the view is
+//!   still shown. An authorization failure is an error, however.
+//! - The command also derives the errors from Kafka's own requests, so that it can judge older
+//!   nodes, and a cluster without a controller.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -85,7 +86,7 @@ struct BrokerView {
     rack: Option<String>,
     fenced: bool,
     controller: bool,
-    /// Null if the broker does not tell it
+    /// Null if the broker does not report its release.
     release: Option<String>,
 }
 
@@ -132,7 +133,7 @@ impl View {
             .is_some_and(Quorum::has_separate_controllers);
         let leaderless = leaderless::ask(client, &metadata).await?;
         let reported = Reported::ask(client, &live, has_controllers).await;
-        // A broker that hangs would delay each further question too.
+        // A broker that hangs would also delay every further request.
         live.retain(|id| !reported.unreachable.contains(id));
         metadata
             .brokers
@@ -194,7 +195,8 @@ impl View {
         }
     }
 
-    /// `brokers` is how many brokers must be live. Without it, all that are registered must be.
+    /// `brokers` is the number of brokers that must be live. If it is `None`, all registered
+    /// brokers must be live.
     pub(super) fn verdict(&self, brokers: Option<usize>) -> Verdict {
         let seen = self.seen(brokers);
         let (seen_count, mut listing) = (seen.len(), self.reported.merged_with(seen));
@@ -226,7 +228,7 @@ impl View {
         Verdict { missing, listing }
     }
 
-    /// The errors that this command can see without the nodes' lists.
+    /// The errors that this command can detect itself, without the problems that the nodes report.
     fn seen(&self, brokers: Option<usize>) -> Vec<Problem> {
         let of_ids = |code, label: &str, kind, ids: &[i32]| {
             let message = format!("{label} {}", joined(ids));
@@ -289,7 +291,8 @@ impl View {
         seen
     }
 
-    /// One line of what a watcher wants to hear of; lags and offsets, which always change, are not in it.
+    /// The one-line summary for `--watch`. It omits lags and offsets, because they change
+    /// constantly.
     pub(super) fn line(&self) -> String {
         let Counts {
             topics,
@@ -365,7 +368,7 @@ impl Counts {
     }
 }
 
-/// A topic that was deleted meanwhile has no settings, and counts as gone.
+/// Ignores a topic that was deleted in the meantime, and therefore has no settings.
 async fn under_min_isr(client: &mut Client, metadata: &Metadata) -> Result<usize> {
     let names: Vec<_> = metadata.topics.keys().cloned().collect();
     let settings = settings(client, &names, Some(MIN_INSYNC_REPLICAS)).await?;
@@ -512,7 +515,7 @@ mod tests {
         );
     }
 
-    /// Health said "healthy" while every produce was refused.
+    /// The cluster must not count as healthy while a full disk rejects every produce request.
     #[test]
     fn a_directory_that_takes_no_writes_is_named() {
         let mut view = view(false, Some(1), Counts::default());
@@ -524,8 +527,8 @@ mod tests {
         assert!(view.verdict(None).missing[0].starts_with("the disk of /data on broker 2 is full"));
     }
 
-    /// Health said "healthy" when a replaced node served, and before it had its vote: who replaced the next one then lost the
-    /// quorum.
+    /// A replaced node serves clients before it has its vote. If the cluster counted as healthy
+    /// then, an operator who replaced the next node would lose the quorum.
     #[test]
     fn a_node_that_has_no_vote_yet_is_waited_for() {
         let mut view = view(false, Some(1), Counts::default());

@@ -22,11 +22,12 @@ use crate::{Connect, target};
 
 /// The first argument with which the scripts call the program. Clap does not know it, so that it is not completed itself.
 pub(crate) const REQUEST: &str = "__names";
-/// Stands for the word at the cursor, so that the parser shows which argument that word would be.
+/// A placeholder for the word at the cursor, so that the parser shows which argument that word
+/// belongs to.
 const CURSOR: &str = "ottla-word-at-the-cursor";
 /// The shell does not react to keys during this time.
 const WITHIN: Duration = Duration::from_secs(2);
-/// The topics that these verbs take do not exist.
+/// These verbs take the names of topics that do not currently exist.
 const WITHOUT_TOPICS: [&str; 3] = ["create", "restore", "purge"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! What a member asks its coordinator, each as a task of its own, and how refusals are understood.
+//! A member's requests to its coordinator, each run as a separate task, and the classification of
+//! their errors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,29 +13,29 @@ use ottla_wire::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatReques
 
 use super::place::{Asking, Places};
 
-/// How a call of a member ended.
+/// The result of one of a member's calls.
 pub(super) enum Done {
-    /// With the client that knows the coordinator now.
+    /// Includes the client that has found the coordinator.
     Found(Result<(Client, Coordinator), ClientError>),
     Heartbeat(Result<Answer<ConsumerGroupHeartbeatRequest<'static>>, ClientError>),
     Commit(Offsets, Result<CommitOutcomes, ClientError>),
-    /// With the partitions that were asked for.
+    /// Includes the partitions that were requested.
     Places(Vec<GroupPartition>, Result<Places, ClientError>),
 }
 
-/// What is to be committed: the next offset to read, per partition.
+/// The offsets to commit: for each partition, the next offset to read.
 pub(super) type Offsets = BTreeMap<GroupPartition, i64>;
 
-/// What to do about a refusal of the coordinator.
+/// How to handle an error from the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Look for the coordinator, and ask again.
+    /// Find the coordinator again, and retry.
     Elsewhere,
-    /// The group knows no such member of this epoch.
+    /// The group has no member with this id and epoch.
     Fenced,
-    /// Ask again.
+    /// Retry.
     Later,
-    /// The topic is gone: there is nothing to ask.
+    /// The topic was deleted, so there is nothing to retry.
     Gone,
     Final,
 }
@@ -47,7 +48,7 @@ pub(super) fn verdict(code: ErrorCode) -> Verdict {
             Verdict::Fenced
         }
         ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => Verdict::Gone,
-        // The answer to a heartbeat that is on its way brings the new epoch.
+        // The response to a heartbeat in flight will bring the new epoch.
         ErrorCode::StaleMemberEpoch => Verdict::Later,
         code if code.is_retriable() => Verdict::Later,
         _ => Verdict::Final,
@@ -72,7 +73,7 @@ pub(super) async fn commit(link: Arc<Link>, speaker: Speaker, offsets: Offsets) 
     Done::Commit(offsets, outcomes)
 }
 
-/// Where the group goes on in these partitions.
+/// Looks up the positions from which the group resumes these partitions.
 pub(super) async fn places(asking: Asking, partitions: Vec<GroupPartition>) -> Done {
     let places = asking.places(&partitions).await;
     Done::Places(partitions, places)

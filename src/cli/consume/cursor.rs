@@ -1,4 +1,4 @@
-//! Where the reading of one partition is.
+//! The read position in one partition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use ottla_storage::time::MonoMillis;
 
 use super::patience::Patience;
 
-/// How long a leader may send none of the records that it has before the user is told, and until the next reminder.
+/// How long a leader may withhold records that it has before the command warns the user. Also the
+/// interval between repeated warnings.
 const WITHHELD_MAX: Duration = Duration::from_secs(10);
 
 /// A partition, by name and number.
@@ -19,22 +20,23 @@ pub(super) struct Cursor {
     pub(super) position: i64,
     /// Reading stops here.
     pub(super) until: Option<i64>,
-    /// Something was read already: the first position was right.
+    /// Whether the start position is known to be valid, normally because a read from it has
+    /// succeeded.
     pub(super) is_proven: bool,
-    /// Partitions that waited longest go first.
+    /// Orders the fetches, so that the partitions that have waited longest go first.
     pub(super) served: u64,
-    /// Nothing is fetched before.
+    /// The partition is not fetched until this lookup has finished.
     pub(super) waits_for: Option<Wait>,
     pub(super) trouble: Patience,
     withheld_since: Option<MonoMillis>,
 }
 
-/// What comes before the next fetch of a partition that could not be read.
+/// The lookup that must precede the next fetch of a partition that could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// Who leads it.
+    /// The partition's leader.
     Metadata,
-    /// What its log spans.
+    /// The start and end offsets of the partition's log.
     Span,
 }
 
@@ -70,9 +72,10 @@ impl Cursor {
         self.until.is_some_and(|until| self.position >= until)
     }
 
-    /// Where to go on after the leader has refused the position. A log that was cut under a reader is
-    /// read on from the nearest offset; one that never had the first position from where `start_over`
-    /// says, or not at all.
+    /// Returns the position from which to continue after the leader has rejected the current one.
+    ///
+    /// If the log was truncated during reading, that is the nearest valid offset. If the log never
+    /// contained the start position, `start_over` decides, and without it the result is `None`.
     pub(super) fn relocated(&self, span: Span, start_over: Option<At>) -> Option<i64> {
         let Span { start, end } = span;
         let is_inside = (start..=end).contains(&self.position);
@@ -125,7 +128,7 @@ mod tests {
             assert_eq!(cursor.relocated(SPAN, Some(At::Latest)), Some(20));
             assert_eq!(cursor.relocated(SPAN, None), None);
         }
-        // What the leader refused a moment ago is there by now.
+        // The log has meanwhile reached the position that the leader rejected.
         assert_eq!(Cursor::new(15, None).relocated(SPAN, None), Some(15));
     }
 }

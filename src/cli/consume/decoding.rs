@@ -59,12 +59,13 @@ impl DecodeFlags {
     }
 }
 
-/// Whether the record's value seems to name a schema without which it is unreadable.
+/// Whether the record's value seems to have a schema id, and to be unreadable without that schema.
 pub(super) fn needs_decoding(record: &Shown<'_>) -> bool {
     Framed::of(record, Side::Value).is_some_and(|framed| !framed.payload.starts_with(b"{\""))
 }
 
-/// Warns about the topics that a mirror fills while the cluster has a registry of its own, in which their ids can mean other schemas.
+/// Warns about mirrored topics if the cluster's registry is not copied by the same mirror. Their
+/// schema ids may then refer to different schemas.
 pub(super) async fn warn_of_foreign_ids(
     client: &mut Client,
     registry: &Registry,
@@ -109,10 +110,11 @@ impl Side {
     }
 }
 
-/// A key or a value that names its schema.
+/// A key or a value that has a schema id.
 struct Framed<'a> {
     id: SchemaId,
-    /// What follows the id, if that is in a header. Protobuf's message indexes are then there too.
+    /// If the id is in a header, the bytes that follow it there. They include Protobuf's message
+    /// indexes.
     in_header: Option<&'a [u8]>,
     payload: &'a [u8],
 }
@@ -136,7 +138,7 @@ impl<'a> Framed<'a> {
                 payload: bytes,
             });
         }
-        // Ids start at 1, while a small integer of eight bytes would name id 0.
+        // Ids start at 1, whereas a small eight-byte integer would be read as id 0.
         let (id, payload) =
             id::split(bytes).filter(|(id, _)| !matches!(id, SchemaId::Number(..=0)))?;
         Some(Self {
@@ -163,7 +165,7 @@ impl<'a> Framed<'a> {
     }
 }
 
-/// What has become of a key or a value. All fields are empty if it has no schema.
+/// The result of decoding a key or a value. All fields are empty if it has no schema.
 #[derive(Debug, Default)]
 pub(super) struct Reading {
     id: Option<SchemaId>,
@@ -198,7 +200,8 @@ impl Reading {
         self
     }
 
-    /// The name of the field that [`Self::add_to`] adds for the decoded form, and the text to print for it, if that is not its value's.
+    /// Returns the name of the decoded field that [`Self::add_to`] adds, and its exact text.
+    /// Returns `None` if the field's value can be printed as it is.
     pub(super) fn exact_field(&self, side: Side) -> Option<(String, String)> {
         let text = self.exact.clone()?;
         Some((format!("{}_decoded", side.name()), text))

@@ -20,9 +20,10 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(3);
 
 pub(super) struct Discovery {
     patterns: Vec<Pattern>,
-    /// The wanted partitions of each topic, or none for all.
+    /// The partitions to read in each topic. Empty means all.
     partitions: Vec<i32>,
-    /// The positions in partitions that have vanished. A restored topic returns, and so does one that a lagging broker omitted.
+    /// The positions in partitions that have disappeared. A topic can reappear, if it is restored
+    /// or if a lagging broker omitted it.
     parked: BTreeMap<Part, i64>,
 }
 

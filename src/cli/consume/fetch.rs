@@ -12,14 +12,15 @@ use ottla_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use super::cursor::Key;
 use super::member::Part;
 
-/// The broker answers after this time also when it has nothing.
+/// The broker responds after this time even if it has no records.
 const WAIT: Duration = Duration::from_millis(500);
-/// Bytes of one answer; it is larger only if one batch alone is.
+/// The size limit of one response, which is exceeded only if a single batch is larger.
 pub(super) const ANSWER_SIZE_MAX: i32 = 16 * 1024 * 1024;
-/// Bytes of one partition in an answer, so that one with much to read does not starve the others.
+/// The size limit per partition in a response, so that a partition with a large backlog does not
+/// starve the others.
 const PARTITION_SIZE_MAX: i32 = 4 * 1024 * 1024;
 
-/// A partition and where to go on reading.
+/// A partition and the position from which to fetch it.
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
     pub(super) topic: Arc<str>,
@@ -46,14 +47,14 @@ impl fmt::Display for Wanted {
     }
 }
 
-/// One request to one broker and what came of it.
+/// One request to one broker, and its result.
 pub(super) struct Fetched {
     pub(super) broker: i32,
     pub(super) wanted: Vec<Wanted>,
     pub(super) outcome: Result<Answer<FetchRequest<'static>>, ClientError>,
 }
 
-/// Asks one broker, in the order given: what stands first is served first.
+/// Fetches from one broker, which serves the partitions in the given order.
 pub(super) async fn fetch(
     broker: i32,
     link: Arc<Link>,

@@ -1,6 +1,8 @@
-//! `ottla find`: the newest records of a topic that match, or the first ones from a place on.
+//! `ottla find`: prints the newest matching records of a topic, or the first ones from a given
+//! position.
 //!
-//! A search ends after a time, and says where it can be resumed. Its memory is bounded by what it prints.
+//! A search has a time limit, and reports where it can be resumed. Its memory use is bounded by the
+//! size of its output.
 
 mod comparison;
 mod condition;
@@ -95,9 +97,10 @@ impl FromStr for Place {
 struct Found {
     /// As `ottla consume --json` prints them.
     records: Vec<Value>,
-    /// Records that were looked at.
+    /// The number of records examined.
     searched: u64,
-    /// The time was over: a partition may have records that belong among these.
+    /// Whether the time limit was reached. A partition may then have records that belong in this
+    /// result.
     timed_out: bool,
     /// Whether there is more to search.
     has_more: bool,
@@ -105,7 +108,8 @@ struct Found {
     resume: String,
     /// Partitions that were not searched, because they have no leader.
     leaderless: Vec<i32>,
-    /// The places at which the search was still waiting for records when its time was over.
+    /// The positions at which the search was still waiting for records when it reached its time
+    /// limit.
     unreadable: Vec<Obstacle>,
     /// Partitions whose newest records `read_committed` hides, because a transaction is open.
     uncommitted: Vec<i32>,
@@ -129,7 +133,7 @@ struct Obstacle {
 enum Fetched {
     /// Batches, and the aborted transactions among them.
     Records(Vec<u8>, Vec<(i64, i64)>),
-    /// Retention has deleted the offset meanwhile, and all before it.
+    /// Retention has meanwhile deleted this offset and all earlier ones.
     Gone,
     Damaged,
 }
@@ -160,7 +164,8 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         encoded: 0,
         obstacles: BTreeMap::new(),
     };
-    // In turns, so that a search that runs out of time has seen the near end of every partition.
+    // Search the partitions in turns, so that a search that times out has covered the first range
+    // of every partition.
     let mut timed_out = false;
     while !timed_out && !search.results.open().is_empty() {
         let searched_before = search.searched;
@@ -171,7 +176,8 @@ pub(crate) async fn run(options: Options) -> Result<()> {
             }
             search.step(partition).await?;
         }
-        // A repair may remove the obstacle, but a broker refuses a damaged range without waiting.
+        // A repair may remove the obstacle. Pause before retrying, because a broker rejects a
+        // damaged range immediately.
         if search.searched == searched_before && !search.obstacles.is_empty() {
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
@@ -224,7 +230,7 @@ impl Found {
         !(self.leaderless.is_empty() && self.unreadable.is_empty() && self.undecoded.is_none())
     }
 
-    /// Says what the table can't: why it is empty, or that it is incomplete.
+    /// Explains why the table is empty or incomplete.
     fn explain(&self, wanted: usize) {
         let Self {
             searched, resume, ..
@@ -293,7 +299,7 @@ impl Options {
     }
 }
 
-/// The partitions that are asked for: those with a leader, and those without.
+/// Returns the requested partitions, split into those with a leader and those without.
 fn partitions(options: &Options, metadata: &Metadata) -> Result<(Vec<i32>, Vec<i32>)> {
     let topic = &options.topic;
     let all = &metadata.existing(topic)?.partitions;
@@ -326,7 +332,8 @@ async fn uncommitted(
         .iter()
         .map(|index| (options.topic.clone(), *index))
         .collect();
-    // The stable end is asked for last, so it does not lag just because the log has grown meanwhile.
+    // Request the last stable offset last, so that it does not lag merely because the log has grown
+    // in between.
     let ends = client
         .all_offsets(&keys, At::Latest, Isolation::ReadUncommitted)
         .await?;
@@ -337,7 +344,7 @@ async fn uncommitted(
     Ok(held.map(|key| key.1).collect())
 }
 
-/// What is to be searched of each partition.
+/// Determines the offsets to search in each partition.
 async fn scans(
     client: &mut Client,
     options: &Options,
@@ -397,7 +404,8 @@ struct Search<'a> {
     deadline: Instant,
     results: Results,
     searched: u64,
-    /// The searched records that seem to need a decoder, if there is none.
+    /// The number of searched records that seem to need a decoder. Counted only if there is no
+    /// decoder.
     encoded: u64,
     /// Where the latest step in each partition got stuck, if it did.
     obstacles: BTreeMap<i32, Obstacle>,
@@ -448,7 +456,8 @@ impl Search<'_> {
             }
             let next = next_position(&records, position);
             if next == position {
-                // The records exist, but the broker has not got them yet. The other partitions have their turn first.
+                // The records exist, but the broker cannot serve them yet. Search the other
+                // partitions first.
                 stuck = Some(WITHHELD);
                 break;
             }
@@ -469,7 +478,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Searches fetched records. Decoding can be slow, so it may run out of time, and then returns the first offset that is left.
+    /// Searches fetched records. Decoding can be slow, so the time may run out, in which case this
+    /// returns the first offset that was not searched.
     async fn visit(
         &mut self,
         partition: i32,
@@ -513,7 +523,8 @@ impl Search<'_> {
             };
             let began = Instant::now();
             if !decoder.load(id).await {
-                // A registry that does not answer must leave time to show the records as bytes.
+                // Do not count the wait for an unresponsive registry, so that there is still time
+                // to show the records as bytes.
                 self.deadline += began.elapsed();
             }
         }
@@ -566,7 +577,7 @@ impl Search<'_> {
                 Isolation::ReadUncommitted => data.high_watermark,
             };
             match data.error_code {
-                // A new leader that has not caught up with the end that the old one named.
+                // A new leader has not yet reached the end offset that the old leader reported.
                 ErrorCode::None if position >= visible_end => {
                     Err(refused(ErrorCode::OffsetNotAvailable))
                 }

@@ -141,7 +141,7 @@ fn modifier(rest: &mut Chars<'_>) -> Result<Option<String>, String> {
 }
 
 impl RecordFormat {
-    /// The value and a newline: what the console consumers print.
+    /// The value followed by a newline, as Kafka's console consumers print it.
     pub(crate) fn value_per_line() -> Self {
         Self(vec![
             Piece::Value(Encoding::Raw),

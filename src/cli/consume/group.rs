@@ -1,6 +1,7 @@
 //! `ottla consume --group`: reads as a member of a group.
 //!
-//! However reading ends, what was printed is committed and the group is left; a second signal gives that up.
+//! Whatever stops the reading, the command commits the offsets of the printed records and leaves
+//! the group. A second signal aborts these steps.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use crate::stops::Stops;
 use crate::{message, say};
 
 impl Options {
-    /// Where the group starts in partitions that it has no offset in.
+    /// Where the group starts in partitions for which it has no committed offset.
     pub(super) fn reset(&self) -> Result<At> {
         match self.start_at() {
             StartAt::Start => Ok(At::Earliest),
@@ -55,7 +56,7 @@ pub(super) async fn run(
         finished = session.finish(&mut reader) => finished,
         () = signals.next() => bail!("interrupted before the final offset commit was confirmed; the last records may be read again"),
     };
-    // Why reading ended comes first; what remains is told as well.
+    // Return the error that stopped the reading, and print a shutdown error as a warning.
     match (outcome, finished) {
         (Err(error), Err(also)) => {
             say(&format!("warning: {}", message(&also)));

@@ -1,7 +1,7 @@
-//! One consumed record as one line of JSON.
+//! Prints a consumed record as one line of JSON.
 //!
-//! Keys and values are text when they are UTF-8, else base64 under a name that says so: nothing is
-//! lost or replaced.
+//! Keys and values are printed as text if they are valid UTF-8, and otherwise as base64 under a
+//! different field name, so no byte is lost or replaced.
 
 use std::io::{self, Write};
 
@@ -18,7 +18,7 @@ pub(crate) fn write_json(record: &Shown<'_>, out: &mut impl Write) -> io::Result
     out.write_all(b"\n")
 }
 
-/// The same line for a record of a share group.
+/// Like `write_json`, but adds the delivery count of a record from a share group.
 pub(super) fn write_lent_json(
     record: &Shown<'_>,
     delivery_count: i16,
@@ -41,7 +41,7 @@ pub(super) fn write_lent_json(
     out.write_all(b"\n")
 }
 
-/// Either line with the decoded key and value added.
+/// Like `write_json` or `write_lent_json`, but adds the decoded key and value.
 pub(super) fn write_decoded_json(
     record: &Shown<'_>,
     readings: [Reading; 2],
@@ -68,7 +68,7 @@ pub(super) fn write_decoded_json(
     writeln!(out, "}}")
 }
 
-/// What that line is made of.
+/// The serializable form of a record.
 pub(super) fn json_of(record: &Shown<'_>) -> impl Serialize {
     let (key, key_base64) = text_or_base64(record.key);
     let (value, value_base64) = text_or_base64(record.value);

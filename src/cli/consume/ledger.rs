@@ -1,7 +1,8 @@
-//! What a member has printed and what it has committed, per partition.
+//! Tracks the offsets that a member has printed and committed, per partition.
 //!
-//! Only what was printed is due to be committed; or where reading starts, when the group had no offset in the log: so the next
-//! member goes on from there, wherever the log then ends.
+//! The member commits only the offsets of printed records. The exception is the start position, if
+//! the group had no offset inside the log. Committing it makes the next member resume there,
+//! wherever the log ends by then.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use ottla_platform::collect::CollectTree as _;
 
 use super::member::Part;
 
-/// The next offset to read, printed and committed.
+/// The offset after the last printed record, and the group's committed offset.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     printed: i64,
@@ -20,7 +21,8 @@ struct Entry {
 pub(super) struct Ledger(BTreeMap<Part, Entry>);
 
 impl Ledger {
-    /// Reading starts, at what the group has committed or where it was told to.
+    /// Starts to track a partition. `position` is the group's committed offset or the configured
+    /// start.
     pub(super) fn start(&mut self, part: Part, position: i64, committed: Option<i64>) {
         let entry = Entry {
             printed: position,
@@ -29,14 +31,15 @@ impl Ledger {
         self.0.insert(part, entry);
     }
 
-    /// Everything below `next` was printed. What is read no more does not count.
+    /// Records that everything below `next` was printed. Ignores a partition that is no longer
+    /// being read.
     pub(super) fn printed(&mut self, part: Part, next: i64) {
         if let Some(entry) = self.0.get_mut(&part) {
             entry.printed = entry.printed.max(next);
         }
     }
 
-    /// Reading goes on elsewhere, which is where the next member has to go on, too.
+    /// Records that reading has jumped to `position`, where the next member must resume too.
     pub(super) fn moved(&mut self, part: Part, position: i64) {
         if let Some(entry) = self.0.get_mut(&part) {
             entry.printed = position;
@@ -49,14 +52,14 @@ impl Ledger {
         }
     }
 
-    /// What is to be committed, of these partitions.
+    /// The offsets that need committing in these partitions.
     pub(super) fn due_of(&self, parts: &BTreeSet<Part>) -> BTreeMap<Part, i64> {
         let mut due = self.due();
         due.retain(|part, _| parts.contains(part));
         due
     }
 
-    /// What is to be committed.
+    /// The offsets that need committing.
     pub(super) fn due(&self) -> BTreeMap<Part, i64> {
         let due = self.0.iter();
         let due = due.filter(|(_, entry)| entry.committed != Some(entry.printed));
@@ -64,7 +67,7 @@ impl Ledger {
             .collect_tree()
     }
 
-    /// The partitions are not this member's any more.
+    /// Stops tracking partitions that this member no longer owns.
     pub(super) fn forget(&mut self, parts: &BTreeSet<Part>) {
         self.0.retain(|part, _| !parts.contains(part));
     }
@@ -101,7 +104,7 @@ mod tests {
         assert_eq!(ledger.due(), BTreeMap::from([(A, 20)]));
     }
 
-    /// A leader that lost the end of its log, or retention that was faster than the reader.
+    /// This happens if a leader loses the end of its log, or if retention overtakes the reader.
     #[test]
     fn where_a_log_was_cut_is_due_in_either_direction() {
         for to in [50, 800] {
@@ -109,7 +112,7 @@ mod tests {
             ledger.start(A, 90, Some(90));
             ledger.printed(A, 100);
             ledger.moved(A, to);
-            // A commit that was on its way says nothing of where reading goes on.
+            // A commit that was already in flight does not change the read position.
             ledger.committed(A, 100);
             assert_eq!(ledger.due(), BTreeMap::from([(A, to)]));
             ledger.printed(A, to + 1);
@@ -117,7 +120,7 @@ mod tests {
         }
     }
 
-    /// A log that was cut: the group's offset lies in front of it, or behind its end.
+    /// After a log was truncated, the group's offset lies before its start or beyond its end.
     #[test]
     fn a_start_elsewhere_than_what_was_committed_is_due_backwards_too() {
         let mut ledger = Ledger::default();

@@ -1,4 +1,5 @@
-//! What a reader asks besides records: who leads its partitions, and what their logs span.
+//! A reader's requests other than fetches: the leaders of its partitions, and the start and end
+//! offsets of their logs.
 
 use anyhow::{Context, Result};
 use ottla_client::{At, Client, ClientError, Isolation, Metadata, Topics};
@@ -6,7 +7,7 @@ use ottla_client::{At, Client, ClientError, Isolation, Metadata, Topics};
 use super::cursor::Span;
 use super::fetch::Wanted;
 
-/// Metadata, and the client that knows their brokers.
+/// The metadata, and the client that knows the brokers in it.
 pub(super) type Listed = Result<(Client, Metadata), ClientError>;
 
 /// Lists the named topics, or all if `names` is `None`.
@@ -22,7 +23,8 @@ pub(super) async fn list(mut client: Client, names: Option<Vec<String>>) -> List
     Ok((client, metadata))
 }
 
-/// Trouble that passes is tried again until the client's timeout.
+/// Returns the start and end offsets of the log. Retries transient errors until the client's
+/// timeout.
 pub(super) async fn span(
     mut client: Client,
     wanted: &Wanted,

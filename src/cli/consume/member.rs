@@ -1,47 +1,49 @@
-//! One member of a group of the consumer protocol (KIP-848): what it holds, what it is to hold, and what its next heartbeat says.
+//! The state of one group member in the consumer protocol (KIP-848): its current partitions, its
+//! target assignment, and the content of its next heartbeat.
 //!
-//! - A partition is taken only when nothing is left to be given up, and is told to the coordinator as given up only after
-//!   it was: at no time do two members read it.
-//! - A member that was fenced holds nothing and joins anew.
-//! - After a heartbeat of which no answer came, everything is said again.
+//! - The member takes a new partition only when it has none left to release. It reports a partition
+//!   as released only after it has stopped reading it, so two members never read the same
+//!   partition.
+//! - A fenced member drops all its partitions and rejoins.
+//! - If a heartbeat gets no response, the next one repeats the member's full state.
 
 use std::collections::BTreeSet;
 
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::Uuid;
 
-/// A partition by the id of its topic.
+/// A topic id and a partition index.
 pub(super) type Part = (Uuid, i32);
 
-/// The epoch of one who is not a member yet.
+/// The epoch of a member that has not joined yet.
 const JOINING: i32 = 0;
 
 #[derive(Debug)]
 pub(super) struct Member {
     epoch: i32,
-    /// What is read.
+    /// The partitions that the member is reading.
     held: BTreeSet<Part>,
-    /// What the coordinator wants to be read.
+    /// The partitions that the coordinator has assigned to the member.
     target: BTreeSet<Part>,
     says: Says,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Says {
-    /// Only that it lives.
+    /// The heartbeat only shows that the member is alive.
     Nothing,
-    /// What it holds has changed.
+    /// The heartbeat reports a change in the member's partitions.
     Held,
     Everything,
 }
 
-/// What a heartbeat says.
+/// The content of a heartbeat.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Heartbeat {
     pub(super) epoch: i32,
-    /// With the subscription and what else belongs to joining.
+    /// Whether the heartbeat includes the subscription and the other fields needed for joining.
     pub(super) is_full: bool,
-    /// None is: as before.
+    /// `None` means unchanged.
     pub(super) held: Option<Vec<Part>>,
 }
 
@@ -67,12 +69,12 @@ impl Member {
         &self.held
     }
 
-    /// There is something to say before the next heartbeat is due.
+    /// Whether the member has a change to report before the next heartbeat is due.
     pub(super) fn has_news(&self) -> bool {
         self.says != Says::Nothing
     }
 
-    /// The next heartbeat; there is one on its way at a time.
+    /// Builds the next heartbeat. Only one may be in flight at a time.
     pub(super) fn heartbeat(&mut self) -> Heartbeat {
         let says = std::mem::replace(&mut self.says, Says::Nothing);
         Heartbeat {
@@ -82,7 +84,8 @@ impl Member {
         }
     }
 
-    /// The coordinator has heard the heartbeat. Without an assignment the last one holds.
+    /// Applies the coordinator's response to a heartbeat. If it has no assignment, the previous one
+    /// stays in effect.
     pub(super) fn accepted(&mut self, epoch: i32, assignment: Option<BTreeSet<Part>>) {
         self.epoch = epoch;
         if let Some(assignment) = assignment {
@@ -90,7 +93,7 @@ impl Member {
         }
     }
 
-    /// Whether the coordinator has heard it is not known.
+    /// Called when it is unknown whether the coordinator received the heartbeat.
     pub(super) fn unheard(&mut self) {
         self.says = Says::Everything;
     }
@@ -100,17 +103,18 @@ impl Member {
         self.says = Says::Everything;
     }
 
-    /// The coordinator does not know the member any more: others may read what it held.
+    /// Resets a member that the coordinator no longer knows. Other members may already be reading
+    /// its partitions.
     pub(super) fn fenced(&mut self) {
         *self = Self::new();
     }
 
-    /// What is to be given up now.
+    /// The partitions to release now.
     pub(super) fn to_release(&self) -> BTreeSet<Part> {
         self.held.difference(&self.target).copied().collect_tree()
     }
 
-    /// What is to be taken now.
+    /// The partitions to start reading now.
     pub(super) fn to_start(&self) -> BTreeSet<Part> {
         if self.held.is_subset(&self.target) {
             self.target.difference(&self.held).copied().collect_tree()
@@ -119,13 +123,13 @@ impl Member {
         }
     }
 
-    /// The partitions are read no more, and what was read of them is committed.
+    /// Called once the member has stopped reading the partitions and has committed their offsets.
     pub(super) fn released(&mut self, parts: &BTreeSet<Part>) {
         self.held.retain(|part| !parts.contains(part));
         self.say_held();
     }
 
-    /// The partition is read from now on. False if that is not wanted any more.
+    /// Marks the partition as being read. Returns false if the member should no longer start it.
     pub(super) fn start(&mut self, part: Part) -> bool {
         let is_wanted = self.to_start().contains(&part);
         if is_wanted {
@@ -135,7 +139,7 @@ impl Member {
         is_wanted
     }
 
-    /// Everything is as the coordinator wants it.
+    /// Whether the member has joined and holds exactly its target assignment.
     pub(super) fn is_settled(&self) -> bool {
         self.has_joined() && self.held == self.target
     }

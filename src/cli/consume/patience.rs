@@ -1,4 +1,5 @@
-//! Since when something fails: trouble that passes is lived through, for as long as the timeout.
+//! Tracks how long an operation has been failing, so that transient errors are tolerated until the
+//! timeout.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use ottla_telemetry::clock;
 pub(super) struct Patience(Option<MonoMillis>);
 
 impl Patience {
-    /// It failed again: an error once that has gone on for the limit.
+    /// Records a failure. Returns an error once the failures have lasted for `limit`.
     pub(super) fn failed(&mut self, limit: Duration, why: &dyn fmt::Display) -> Result<()> {
         let now = clock::mono();
         let since = *self.0.get_or_insert(now);
@@ -21,7 +22,7 @@ impl Patience {
         Ok(())
     }
 
-    /// It went well, or there is nothing left that could.
+    /// Resets the timer, because the operation has succeeded or is no longer needed.
     pub(super) fn over(&mut self) {
         self.0 = None;
     }

@@ -1,7 +1,7 @@
-//! Where a group goes on in the partitions that it gives to this member.
+//! Finds the positions from which this member resumes the partitions that the group assigns to it.
 //!
-//! - A committed offset that is outside of the log counts as none.
-//! - Each partition has its own answer: one without a leader holds no other up.
+//! - A committed offset outside the log is treated as absent.
+//! - Each partition gets its own result, so one without a leader does not delay the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,25 +15,26 @@ use ottla_wire::error_code::ErrorCode;
 /// Where a partition is read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
-    /// What the group has committed, if that is in the log, else where the command line says.
+    /// The group's committed offset if that is inside the log, and otherwise the position from the
+    /// command line.
     pub(super) position: i64,
     pub(super) committed: Option<i64>,
     pub(super) until: Option<i64>,
 }
 
-/// A place, or what the coordinator or the partition's leader said instead.
+/// For each partition, its position or the error from the coordinator or the partition's leader.
 pub(super) type Places = BTreeMap<GroupPartition, Result<Place, ErrorCode>>;
 
-/// What a log spans.
+/// The bounds of a log.
 #[derive(Clone, Copy, Debug)]
 struct Log {
     start: i64,
     end: i64,
-    /// Up to where this isolation level reads.
+    /// The end offset that is visible at this isolation level.
     stable_end: i64,
 }
 
-/// What places are asked with.
+/// The connections and settings needed to look up positions.
 pub(super) struct Asking {
     pub(super) client: Client,
     pub(super) link: Arc<Link>,
@@ -57,7 +58,8 @@ impl Asking {
         let request = fetch_request(&self.speaker, Some(partitions));
         let answer = self.link.call(&request).await?;
         let committed = read_fetched(&answer, partitions)?;
-        // Asked later than what was committed: no log ends before that because it grew in between.
+        // Request the log's bounds after the committed offsets. Otherwise a log that grew in
+        // between could appear to end before its committed offset.
         let keys: Vec<Key> = partitions.iter().map(key).collect();
         let starts = self.ask(&keys, At::Earliest, Isolation::ReadUncommitted);
         let starts = starts.await?;
@@ -95,7 +97,7 @@ impl Asking {
         Ok(places.collect_tree())
     }
 
-    /// Without a second try: the partitions that have an answer do not wait for those whose leader gives none now.
+    /// Does not retry, so that a leader that is not responding does not delay the other partitions.
     async fn ask(
         &mut self,
         keys: &[Key],
@@ -116,7 +118,8 @@ impl Asking {
     }
 }
 
-/// Every log has a start and an end.
+/// The error for a response without an offset. Every log has a start and an end, so this is
+/// unexpected.
 const UNSAID: Result<i64, ErrorCode> = Err(ErrorCode::UnknownServerError);
 
 fn key((topic, index): &GroupPartition) -> Key {
@@ -135,7 +138,8 @@ fn position(committed: Option<i64>, log: Log, reset: At) -> i64 {
 mod tests {
     use super::*;
 
-    /// Retention may remove what was committed, and a truncated or new log may end before it.
+    /// Retention may delete the record at the committed offset, and a truncated or new log may end
+    /// before that offset.
     #[test]
     fn only_what_is_in_the_log_counts_as_committed() {
         let log = Log {
@@ -147,7 +151,7 @@ mod tests {
             (None, 10, 18),
             (Some(9), 10, 18),
             (Some(10), 10, 10),
-            // By a reader of the other isolation level.
+            // Committed by a reader with the other isolation level.
             (Some(19), 19, 19),
             (Some(20), 20, 20),
             (Some(21), 10, 18),

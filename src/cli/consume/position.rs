@@ -1,7 +1,7 @@
 //! Where consuming starts or stops in each partition.
 //!
-//! - `start` and `end` are asked of the leader; a number is taken as it is; `-N` and `+N` are
-//!   relative to the end and the start and never leave the log.
+//! The leader supplies the offsets for `start` and `end`. A plain number is used unchanged. `-N` is
+//! relative to the end and `+N` to the start, and both are clamped to the log.
 
 use std::str::FromStr;
 
@@ -58,7 +58,7 @@ impl FromStr for StartAt {
     }
 }
 
-/// What the leader said of one partition.
+/// The offsets that the leader reported for one partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) start: i64,
@@ -68,8 +68,8 @@ pub(crate) struct Bounds {
 }
 
 impl StartAt {
-    /// The first offset to read. An absolute offset is not bent into the log: asking for a record
-    /// that is gone is an error that the user should see.
+    /// Returns the first offset to read. An absolute offset is not clamped to the log, because the
+    /// user should get an error when asking for a deleted record.
     pub(crate) fn resolve(self, bounds: Bounds) -> i64 {
         let Bounds {
             start,

@@ -20,9 +20,9 @@ pub(super) struct Printer {
     style: Style,
     left: Option<u64>,
     has_printed: bool,
-    /// Whether the user has yet to learn that the output includes aborted records.
+    /// Whether the warning that the output includes aborted records is still to be printed.
     warns_of_aborts: bool,
-    /// Whether the user has yet to learn of `--decode`.
+    /// Whether the hint about `--decode` is still to be printed.
     suggests_decoding: bool,
     decoder: Option<Waiting>,
 }
@@ -71,7 +71,8 @@ impl Printer {
         self.left == Some(0)
     }
 
-    /// Moves `next` to the first offset that is not printed, also where this ends in an error.
+    /// Prints the fetched records, and advances `next` to the first offset that was not printed,
+    /// even on an error.
     pub(super) fn print(
         &mut self,
         wanted: &Wanted,
@@ -97,10 +98,10 @@ impl Printer {
             Ok(!is_cut)
         })?;
         if !is_cut {
-            // Behind the last record there may be offsets without one.
+            // The last record may be followed by offsets that have no record.
             *next = next_position(bytes_of(data), wanted.position);
         }
-        // A marker just behind the last printed record may be the one that aborts it.
+        // A marker directly after the last printed record may be the one that aborts it.
         let passed = wanted.position..next.saturating_add(1);
         if self.warns_of_aborts && has_abort(bytes_of(data), &passed) {
             self.warns_of_aborts = false;

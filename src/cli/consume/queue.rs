@@ -36,14 +36,15 @@ const RECORDS_PER_FETCH: u16 = 500;
 const SLOW_OUTPUT: Duration = Duration::from_millis(500);
 /// Apache Kafka reports no start offset before the first acknowledgement, so `--exit` waits this long for records there.
 const UNREPORTED_WAIT: Duration = Duration::from_secs(10);
-/// How long the command tries to leave its group in order.
+/// How long the command tries to leave its group cleanly.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
-/// How often an idle member without `--exit` asks whether its records are held up.
+/// How often an idle member without `--exit` checks whether a problem is blocking its records.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
-/// How a leader's report of an overdue download begins. That may pass by itself, so `--exit` waits for the timeout.
+/// The prefix of a leader's report of an overdue download. That problem may be transient, so
+/// `--exit` waits for the timeout.
 const SLOW_STORE: &str = "The object store";
 
-/// What the command has already said about rounds without records.
+/// Tracks the messages that the command has already printed about rounds without records.
 struct Idleness {
     began: Instant,
     next_look: Instant,
@@ -59,7 +60,7 @@ struct Worker<'a> {
     refreshed_at: Instant,
     membership: Membership,
     sessions: BTreeMap<i32, Session>,
-    /// The most records of the next fetch.
+    /// The maximum number of records to request in the next fetch.
     appetite: u16,
     /// When the latest records arrived.
     last_loan: Option<Instant>,

@@ -49,7 +49,8 @@ impl Range {
         let is_bounded = self.until.is_some();
         let is_committed = level == Isolation::ReadCommitted;
         let starts = ask(needs_start.then_some(At::Earliest), level).await?;
-        // The stable end is asked for last, so it lags only if a transaction is open, and not because the log grew meanwhile.
+        // Request the last stable offset last, so that it lags only if a transaction is open, and
+        // not because the log grew in between.
         let latest = (is_bounded || needs_end && !is_committed).then_some(At::Latest);
         let high_watermarks = ask(latest, Isolation::ReadUncommitted).await?;
         let latest = (is_bounded || needs_end && is_committed).then_some(At::Latest);

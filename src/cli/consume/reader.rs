@@ -1,10 +1,12 @@
-//! Reads partitions until there is a reason to stop.
+//! Reads partitions until a stop condition is met.
 //!
-//! - Each broker has one fetch on its way, asked for before the last answer is printed.
-//! - A partition's position only moves forward, and every record from it on is printed once.
-//! - What fails for a moment is tried again while the timeout lasts; then it is an error. Each partition has its own time,
-//!   and only its own success ends it.
-//! - Whatever is asked is asked by a task: nothing that a broker lets us wait for holds up signals, heartbeats or commits.
+//! - Each broker has one fetch in flight, which is sent before the previous response is printed.
+//! - A partition's position only moves forward, unless its log is truncated, and every record from
+//!   that position on is printed once.
+//! - A transient failure is retried until the timeout, and then becomes an error. Each partition
+//!   has its own timer, which only a success for that partition resets.
+//! - Every request runs in its own task, so a slow broker never delays signals, heartbeats or
+//!   commits.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,22 +34,22 @@ use super::records::next_position;
 use crate::say;
 use crate::stops::Stops;
 
-/// An answer to something that the reader asked.
+/// The response to one of the reader's requests.
 pub(super) enum Came {
     Fetched(Fetched),
     Listed(Listed),
-    /// What the log spans that refused a position.
+    /// The start and end offsets of a log whose leader rejected the fetch position.
     Span(Wanted, Result<Span>),
 }
 
-/// How partitions have come on.
+/// The progress made in each partition.
 pub(super) type Progress = Vec<(Part, Step)>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Everything below was printed.
+    /// All records below this offset were printed.
     Printed(i64),
-    /// Reading goes on here: the log was cut.
+    /// The log was truncated, so reading continues at this offset.
     Moved(i64),
 }
 
@@ -56,19 +58,19 @@ pub(crate) struct Reader {
     isolation: Isolation,
     names: Vec<String>,
     metadata: Metadata,
-    /// When metadata are asked for, if they are wanted.
+    /// When to refresh the metadata, if a refresh is needed.
     metadata_at: Option<MonoMillis>,
     is_listing: bool,
-    /// Since when there are no new metadata.
+    /// Tracks how long metadata requests have been failing.
     unlisted: Patience,
     cursors: BTreeMap<Key, Cursor>,
     in_flight: JoinSet<Came>,
-    /// Brokers that have a fetch on its way.
+    /// The brokers that have a fetch in flight.
     busy: Vec<i32>,
     rounds: u64,
-    /// Where to start when the first position is outside of the log; none if that is an error.
+    /// Where to start if the first position is outside the log. `None` makes that an error.
     start_over: Option<At>,
-    /// Present if the topics are chosen anew from time to time.
+    /// Set if the list of topics is refreshed periodically.
     discovery: Option<Discovery>,
 }
 
@@ -96,7 +98,8 @@ impl Reader {
         }
     }
 
-    /// A reader to which a group gives partitions; committed offsets may have left the log since.
+    /// Creates a reader whose partitions are assigned by a group. `start_over` applies if a
+    /// committed offset is no longer in the log.
     pub(super) fn of_member(
         client: Client,
         isolation: Isolation,
@@ -139,7 +142,7 @@ impl Reader {
         }
     }
 
-    /// As `run`, but hands the records to `each`.
+    /// Like `run`, but passes the records to `each` instead of printing them.
     pub(crate) async fn observe(
         self,
         limit: Option<u64>,
@@ -149,26 +152,26 @@ impl Reader {
             .await
     }
 
-    /// What a new round begins with: partitions that are read to their end are left.
+    /// Starts a new round by dropping the partitions that have been read to their end.
     pub(super) fn go_on(&mut self) {
         self.cursors.retain(|_, cursor| !cursor.is_done());
     }
 
-    /// There is nothing to read.
+    /// Whether there is nothing to read.
     pub(super) fn is_idle(&self) -> bool {
         self.cursors.is_empty() && self.discovery.is_none()
     }
 
-    /// When there is something to ask for, if nothing comes.
+    /// The time at which the next request is due, if no response arrives earlier.
     pub(super) fn wake_at(&self) -> MonoMillis {
         let metadata_at = self.metadata_at.filter(|_| !self.is_listing);
         metadata_at.unwrap_or(MonoMillis::MAX)
     }
 
-    /// The next answer. Never, while none is waited for.
+    /// Waits for the next response. Never completes while no request is in flight.
     pub(super) async fn next(&mut self) -> Came {
         match self.in_flight.join_next().await {
-            // A panic in a task is ours: it goes on here.
+            // A panic in a task is a bug in this program, so propagate it.
             Some(done) => {
                 done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
             }
@@ -176,12 +179,12 @@ impl Reader {
         }
     }
 
-    /// Reads a partition from now on.
+    /// Starts reading a partition.
     pub(super) fn read(&mut self, key: Key, cursor: Cursor) {
         self.cursors.insert(key, cursor);
     }
 
-    /// Prints nothing more of a partition; an answer that is on its way is dropped.
+    /// Stops reading a partition. Its records in a response that is still in flight are dropped.
     pub(super) fn stop(&mut self, key: &Key) {
         self.cursors.remove(key);
     }
@@ -197,8 +200,8 @@ impl Reader {
         self.metadata.topics.get(name).map(|topic| topic.id)
     }
 
-    /// The metadata lack something, or are wrong. They are asked for again after a moment, not at once: what they lack may
-    /// take its time.
+    /// Schedules a metadata refresh because the metadata are incomplete or stale. The refresh is
+    /// delayed, because the cluster may need time to update them.
     pub(super) fn want_metadata(&mut self) {
         self.list_within(RETRY_BACKOFF);
     }
@@ -208,7 +211,7 @@ impl Reader {
         self.metadata_at = Some(self.metadata_at.map_or(latest, |at| at.min(latest)));
     }
 
-    /// Asks for what is due.
+    /// Sends the requests that are due.
     pub(super) fn ask(&mut self) {
         let is_due = self.metadata_at.is_some_and(|at| at <= clock::mono());
         if is_due && !self.is_listing {
@@ -265,7 +268,7 @@ impl Reader {
         }
     }
 
-    /// The topic's id, and the broker that leads the partition, if there is one that is known.
+    /// Returns the topic's id and the partition's leader, if the client knows that broker.
     fn leader_of(&self, (name, partition): &Key) -> Option<(Uuid, i32)> {
         let topic = self.metadata.topics.get(&**name)?;
         let leader = topic.partitions.get(partition)?.leader?;
@@ -273,7 +276,7 @@ impl Reader {
         is_known.then_some((topic.id, leader))
     }
 
-    /// Takes in what came, and prints it. How far that got is told also where it ends in an error.
+    /// Handles a response and prints its records. Updates `progress` even if it returns an error.
     pub(super) fn settle(
         &mut self,
         came: Came,
@@ -313,14 +316,14 @@ impl Reader {
             printed.push((wanted.part(), Step::Printed(next)));
             outcome
         });
-        // What came before an error is printed, and counts once it is out.
+        // The records before an error are printed too. They count as progress only after the flush.
         printer.flush()?;
         progress.append(&mut printed);
         outcome
     }
 
-    /// Moves the positions, so that the next fetch can go before anything is printed. Returns what
-    /// there is to print.
+    /// Advances the positions, so that the next fetch can be sent before anything is printed.
+    /// Returns the data to print.
     fn advance<'w, 'r>(
         &mut self,
         wanted: &'w [Wanted],
@@ -329,12 +332,12 @@ impl Reader {
         let mut served = Vec::new();
         self.rounds += 1;
         let rounds = self.rounds;
-        // In a response with records, an empty partition may only have found no room.
+        // If the response has any records, a partition may be empty only because of the size limit.
         let mut all = response.responses.iter().flat_map(|it| &it.partitions);
         let is_empty = all.all(|data| bytes_of(data).is_empty());
         for topic in &response.responses {
             for data in &topic.partitions {
-                // What was not asked for is not looked at.
+                // Ignore partitions that were not requested.
                 let Some(wanted) = find(wanted, topic, data.partition_index) else {
                     continue;
                 };
@@ -373,7 +376,7 @@ impl Reader {
         Ok(served)
     }
 
-    /// None if the partition was stopped, or goes on elsewhere, since this was asked for.
+    /// Returns `None` if the partition was stopped or repositioned after this request was sent.
     fn current(&mut self, wanted: &Wanted) -> Option<&mut Cursor> {
         let cursor = self.cursors.get_mut(&wanted.key());
         cursor.filter(|cursor| cursor.position == wanted.position)
@@ -403,7 +406,8 @@ impl Reader {
         });
     }
 
-    /// The position is outside of the log: an error if the user chose it, else the log was cut.
+    /// Handles a position outside the log. That is an error if the user chose the position, and
+    /// otherwise means that the log was truncated.
     fn located(
         &mut self,
         wanted: &Wanted,
@@ -472,7 +476,8 @@ impl Reader {
 
     /// Adapts to created and deleted topics, and returns the metadata to keep. Fails if a topic that the user has named is gone.
     fn follow_topics(&mut self, metadata: Metadata) -> Result<Metadata> {
-        // Its group decides what a member reads. Other readers have only their positions in the old topic.
+        // For a member, the group decides what to read. Any other reader has only positions that
+        // refer to the old topic.
         let is_member = self.start_over.is_some();
         if let Some(discovery) = &mut self.discovery {
             let selected = discovery.select(&self.metadata, metadata);
@@ -494,7 +499,8 @@ impl Reader {
         Ok(metadata)
     }
 
-    /// It may pass: the partition is asked for again when there are new metadata.
+    /// Handles a failure that may be transient. The partition is fetched again after a metadata
+    /// refresh.
     fn failed(&mut self, wanted: &Wanted, why: &dyn fmt::Display) -> Result<()> {
         self.want_metadata();
         let limit = self.client.timeout();
@@ -512,7 +518,7 @@ fn find<'w>(
     partition: i32,
 ) -> Option<&'w Wanted> {
     let is_topic = |one: &&Wanted| {
-        // By id from version 13 on, by name before.
+        // The response identifies topics by id from version 13 on, and by name in earlier versions.
         if topic.topic.is_empty() {
             one.topic_id == topic.topic_id
         } else {
@@ -525,7 +531,7 @@ fn find<'w>(
         .find(|one| one.partition == partition)
 }
 
-/// The log was cut, or is another one.
+/// Warns that the position has moved because the log was truncated or replaced.
 pub(super) fn say_moved((topic, index): &Key, from: i64, to: i64) {
     say(&format!(
         "warning: offset {from} of {topic}-{index} no longer exists; continuing at offset {to}"
@@ -562,7 +568,8 @@ mod tests {
         }
     }
 
-    /// It was given up while it was asked for: what becomes of it is another member's business.
+    /// The partition was released while its fetch was in flight, so its errors concern another
+    /// member.
     #[test]
     fn errors_of_partitions_that_are_not_read_any_more_are_none() {
         let refusal = |partition, error_code| PartitionData {
@@ -579,7 +586,7 @@ mod tests {
             }],
             ..FetchResponse::default()
         };
-        // Partition 0 is not read, 1 goes on elsewhere.
+        // Partition 0 is not being read, and partition 1 has moved to another position.
         let mut reader = reader(1, 5);
         let asked = [wanted(0, 10), wanted(1, 10)];
         assert!(reader.advance(&asked, &response).unwrap().is_empty());
@@ -606,7 +613,8 @@ mod tests {
         }
     }
 
-    /// `consume --exit` read the new topic from the old position, and waited for ever for the old end.
+    /// Otherwise `consume --exit` would read the new topic from the old position, and wait forever
+    /// for the old end offset.
     #[test]
     fn a_topic_that_is_replaced_ends_the_reading() {
         let client = reader(0, 0).client;

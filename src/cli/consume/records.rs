@@ -1,8 +1,10 @@
-//! The records of one partition in a fetch answer.
+//! Iterates over the records of one partition in a fetch response.
 //!
-//! - Every batch's checksum is verified before its records are looked at.
-//! - Markers are never shown; with `read_committed`, neither are records of aborted transactions.
-//! - The next position follows the batches, not the records: compaction leaves gaps.
+//! - Every batch's checksum is verified before its records are read.
+//! - Markers are never shown. With `read_committed`, neither are the records of aborted
+//!   transactions.
+//! - The next position comes from the batch headers rather than the records, because compaction
+//!   leaves gaps.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -13,7 +15,8 @@ use ottla_storage::batch::{BatchView, Batches, EndTxnMarker, Record, TimestampTy
 use super::format::Shown;
 use crate::embedded;
 
-/// What one batch may decompress to, and how many headers of a record are read. A node has less memory to spare for its console.
+/// The limits on a batch's decompressed size and on the number of headers read per record. They are
+/// lower for the console, because a node has less memory to spare.
 fn limits() -> (usize, usize) {
     if embedded::is_inside_node() {
         (32 << 20, 10_000)
@@ -22,17 +25,17 @@ fn limits() -> (usize, usize) {
     }
 }
 
-/// Whose transactions were aborted, and from which offset on: sorted by offset.
+/// The first offset and the producer id of each aborted transaction.
 pub(super) type Aborted = Vec<(i64, i64)>;
 
-/// Where to go on after `records`; `position` if they hold no whole batch.
+/// Returns the offset after the last whole batch in `records`, or `position` if there is none.
 pub(super) fn next_position(records: &[u8], position: i64) -> i64 {
     let whole = Batches::new(records).map_while(Result::ok);
     let ends = whole.map(|batch| batch.header().next_offset().get());
     ends.fold(position, i64::max)
 }
 
-/// Hands over the records from `position` on; stops early when `each` says so.
+/// Calls `each` for every record from `position` on, until it returns false.
 pub(super) fn for_each_record(
     topic: &str,
     partition: i32,
@@ -46,7 +49,7 @@ pub(super) fn for_each_record(
     for batch in Batches::new(records) {
         let batch = match batch {
             Ok(batch) => batch,
-            // A broker may cut the last batch: the next fetch brings it.
+            // A broker may truncate the last batch. The next fetch returns it in full.
             Err(error) if error.is_truncation() => return Ok(()),
             Err(error) => return Err(error).context(format!("batch of {topic}-{partition}")),
         };

@@ -1,10 +1,12 @@
-//! The membership behind `consume --group`: heartbeats, partitions that come and go, commits.
+//! The group membership of `consume --group`: heartbeats, assignment changes and commits.
 //!
-//! - Each kind of call is on its way at most once; what is due is looked at anew after everything that happened, so a call
-//!   that failed for a moment is simply due again.
-//! - Connections of its own: a fetch that waits for records holds no heartbeat up.
-//! - A partition is given up only after what was printed of it is committed; then the coordinator is told.
-//! - A fenced member commits nothing: its partitions may have another reader by then.
+//! - At most one call of each kind is in flight. After every event the session recomputes which
+//!   calls are due, so a call that failed transiently is simply due again.
+//! - The session has its own connections, so a fetch that waits for records never delays a
+//!   heartbeat.
+//! - A partition is released only after the offsets of its printed records are committed. Only then
+//!   is the coordinator informed.
+//! - A fenced member commits nothing, because its partitions may already have another reader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -34,26 +36,29 @@ use super::place::{Asking, Place, Places};
 use super::reader::{Progress, Reader, Step, pause, say_moved};
 use crate::say;
 
-/// As often as Kafka's consumers commit.
+/// The same commit interval as in Kafka's consumers.
 const COMMIT_EVERY: Duration = Duration::from_secs(5);
-/// How long the coordinator waits for partitions to be given up: commits take milliseconds.
+/// How long the coordinator waits for this member to release partitions. This is ample, because a
+/// commit takes milliseconds.
 const REBALANCE_TIMEOUT_MS: i32 = 60_000;
-/// Until the coordinator has said how often it wants to hear of us, and never more often than the second.
+/// The heartbeat interval until the coordinator specifies one, and the lower bound for the
+/// interval.
 const INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// The epoch of one who leaves.
+/// The member epoch that announces leaving the group.
 const LEAVING: i32 = -1;
-/// For the farewell, which only saves the others the session timeout.
+/// The timeout for leaving the group. Leaving only saves the other members from waiting for the
+/// session timeout.
 const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 
-/// What the command line says of the membership.
+/// The membership options from the command line.
 pub(super) struct Terms {
     pub(super) group: String,
     pub(super) topics: Vec<String>,
     /// Where to start without a committed offset.
     pub(super) reset: At,
     pub(super) isolation: Isolation,
-    /// Stop at what is the end when a partition is taken.
+    /// Whether to stop at the end offset that a partition has when the member takes it.
     pub(super) is_bounded: bool,
 }
 
@@ -64,19 +69,19 @@ pub(super) struct Session {
     client: Client,
     member_id: String,
     member: Member,
-    /// How the partitions are called that were taken.
+    /// The topic name and index of each partition that the member has taken.
     names: BTreeMap<Part, Key>,
     ledger: Ledger,
     coordinator: Option<Coordinator>,
     calls: JoinSet<Done>,
     on_way: OnWay,
     timing: Timing,
-    /// The partitions that people were last told of.
+    /// The partitions that were last reported to the user.
     told: Option<BTreeSet<Part>>,
     is_leaving: bool,
 }
 
-/// Which calls are on their way.
+/// Which calls are in flight.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "four independent calls")]
 struct OnWay {
@@ -90,9 +95,9 @@ struct Timing {
     interval: Duration,
     heartbeat_at: MonoMillis,
     commit_at: MonoMillis,
-    /// Nothing is asked before: something just failed.
+    /// No call is made before this time, because one has just failed.
     retry_at: MonoMillis,
-    /// Since when the coordinator has not heard us, commits fail, places are not known.
+    /// How long heartbeats, commits and position lookups, respectively, have been failing.
     unheard: Patience,
     uncommitted: Patience,
     unplaced: BTreeMap<Part, Patience>,
@@ -128,7 +133,7 @@ impl Session {
         }
     }
 
-    /// Takes in how far reading and printing have come.
+    /// Records the reader's progress in the ledger.
     pub(super) fn follow(&mut self, progress: Progress) {
         for (part, step) in progress {
             match step {
@@ -138,7 +143,7 @@ impl Session {
         }
     }
 
-    /// Calls what is due.
+    /// Starts the calls that are due.
     pub(super) fn act(&mut self, reader: &mut Reader) {
         let now = clock::mono();
         if now < self.timing.retry_at {
@@ -166,10 +171,10 @@ impl Session {
         self.tell();
     }
 
-    /// What comes next, of the calls. Never, while there is none.
+    /// Waits for the next call to finish. Never completes while no call is in flight.
     pub(super) async fn next(&mut self) -> Done {
         match self.calls.join_next().await {
-            // A panic in a task is ours: it goes on here.
+            // A panic in a task is a bug in this program, so propagate it.
             Some(done) => {
                 done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
             }
@@ -200,7 +205,8 @@ impl Session {
         wake_at
     }
 
-    /// A bounded reader has read what the group gives it; or it gets nothing, for as long as the timeout.
+    /// Whether a bounded reader has read all its assigned partitions, or has had no assignment for
+    /// the whole timeout.
     pub(super) fn is_done(&mut self, reader: &Reader) -> bool {
         if !self.terms.is_bounded || !self.member.is_settled() {
             return false;
@@ -214,7 +220,7 @@ impl Session {
         now.since(since) >= self.client.timeout()
     }
 
-    /// Commits what was printed and leaves. Reading has stopped.
+    /// Commits the offsets of the printed records and leaves the group. Reading must have stopped.
     pub(super) async fn finish(&mut self, reader: &mut Reader) -> Result<()> {
         self.is_leaving = true;
         self.timing.commit_at = clock::mono();
@@ -252,11 +258,11 @@ impl Session {
             member_epoch: LEAVING,
             ..ConsumerGroupHeartbeatRequest::default()
         };
-        // The others get the partitions after the session timeout if this is lost.
+        // If this request is lost, the other members get the partitions after the session timeout.
         let _ = tokio::time::timeout(LEAVE_WITHIN, coordinator.link.call(&request)).await;
     }
 
-    /// Takes in how a call ended.
+    /// Handles the result of a call.
     pub(super) fn settle(&mut self, done: Done, reader: &mut Reader) -> Result<()> {
         match done {
             Done::Found(found) => {
@@ -279,7 +285,7 @@ impl Session {
     }
 }
 
-/// Calls.
+/// Sending requests.
 impl Session {
     fn find(&mut self) {
         if !std::mem::replace(&mut self.on_way.find, true) {
@@ -288,7 +294,7 @@ impl Session {
         }
     }
 
-    /// One who leaves does not join again.
+    /// A member that is leaving does not rejoin.
     fn may_beat(&self) -> bool {
         !self.on_way.heartbeat && (self.member.has_joined() || !self.is_leaving)
     }
@@ -343,7 +349,7 @@ impl Session {
         self.on_way.commit = true;
     }
 
-    /// Stops reading what is to be given up, commits what was printed of it, and gives it up.
+    /// Stops reading the revoked partitions, commits their offsets, and then releases them.
     fn release(&mut self, reader: &mut Reader) {
         let parts = self.member.to_release();
         if parts.is_empty() {
@@ -362,7 +368,7 @@ impl Session {
         }
     }
 
-    /// Asks where to go on in partitions that the group gives.
+    /// Looks up the start positions of newly assigned partitions.
     fn start(&mut self, reader: &mut Reader) {
         let parts = self.member.to_start();
         if parts.is_empty() || self.on_way.places || self.is_leaving {
@@ -396,7 +402,8 @@ impl Session {
         self.on_way.places = true;
     }
 
-    /// A topic that was deleted and made anew is another one: the coordinator takes the old one away soon.
+    /// Stops reading a topic that was deleted and recreated. The coordinator will soon revoke the
+    /// partitions of the old topic.
     fn drop_replaced(&self, reader: &mut Reader) {
         for ((id, _), key) in &self.names {
             if reader.id_of(&key.0).is_some_and(|known| known != *id) {
@@ -405,7 +412,7 @@ impl Session {
         }
     }
 
-    /// What is neither to be placed nor to be committed is no trouble any more.
+    /// Resets the failure timers of position lookups and commits that are no longer needed.
     fn settle_patience(&mut self) {
         let parts = self.member.to_start();
         self.timing.unplaced.retain(|part, _| parts.contains(part));
@@ -436,7 +443,7 @@ impl Session {
     }
 }
 
-/// Answers.
+/// Handling responses.
 impl Session {
     fn found(&mut self, found: Result<(Client, Coordinator), ClientError>) -> Result<()> {
         match found {
@@ -478,12 +485,12 @@ impl Session {
                 self.member.accepted(response.member_epoch, assignment);
                 Ok(())
             }
-            // The group is there, the protocol is switched off.
+            // The broker has the API, but the consumer protocol is disabled.
             ErrorCode::UnsupportedVersion => match &self.coordinator {
                 Some(coordinator) => bail!(no_protocol(coordinator.link.address())),
                 None => bail!("{}", Said(ErrorCode::UnsupportedVersion)),
             },
-            // Joining makes a group that is not there: this one is of the other protocol.
+            // Joining creates a missing group, so this group must exist with another protocol.
             code @ ErrorCode::GroupIdNotFound if !self.member.has_joined() => {
                 let refusal = self.refusal(code, response.error_message.as_deref());
                 bail!("{refusal}; if it is a share group, use --queue instead of --group")
@@ -507,7 +514,8 @@ impl Session {
         format!("group {}: {message} ({})", self.terms.group, code.name())
     }
 
-    /// The coordinator may be another broker now.
+    /// Handles a failed heartbeat or coordinator lookup. Forgets the coordinator, because it may
+    /// have moved to another broker.
     fn unheard(&mut self, why: &dyn fmt::Display) -> Result<()> {
         self.member.unheard();
         self.coordinator = None;
@@ -558,14 +566,14 @@ impl Session {
             let part = (topic.id, *index);
             match verdict(code) {
                 _ if !code.is_error() => self.ledger.committed(part, *offset),
-                // Nobody will ask for it.
+                // The topic was deleted, so nobody will need this offset.
                 Verdict::Gone => self.ledger.committed(part, *offset),
                 Verdict::Final => bail!("commit {}-{index}: {}", topic.name, Said(code)),
                 Verdict::Elsewhere => {
                     self.coordinator = None;
                     trouble = Some(code);
                 }
-                // The next heartbeat tells.
+                // The next heartbeat shows whether the member was fenced.
                 Verdict::Fenced | Verdict::Later => {
                     self.timing.heartbeat_at = clock::mono();
                     trouble = Some(code);
@@ -604,7 +612,7 @@ impl Session {
             ClientError::Refused { code, .. } => match verdict(*code) {
                 Verdict::Elsewhere => self.coordinator = None,
                 Verdict::Final => return Err(error.into()),
-                // The next heartbeat tells.
+                // The next heartbeat updates the member's epoch and assignment.
                 Verdict::Fenced | Verdict::Later | Verdict::Gone => {
                     self.timing.heartbeat_at = clock::mono();
                 }
@@ -616,16 +624,16 @@ impl Session {
         asked.try_for_each(|partition| self.unplaced(partition, &error))
     }
 
-    /// One partition has no place yet; the others are read.
+    /// Handles a failed position lookup for one partition. The other partitions are still read.
     fn refused(&mut self, partition: &GroupPartition, code: ErrorCode) -> Result<()> {
         let (topic, index) = partition;
         let why = format!("{}-{index}: {}", topic.name, Said(code));
         match verdict(code) {
             Verdict::Elsewhere => self.coordinator = None,
             Verdict::Final => bail!(why),
-            // The next heartbeat tells.
+            // The next heartbeat updates the member's epoch and assignment.
             Verdict::Fenced | Verdict::Gone => self.timing.heartbeat_at = clock::mono(),
-            // Its leader is asked again, there or elsewhere.
+            // The lookup is retried, at the same leader or a new one.
             Verdict::Later => {}
         }
         self.unplaced(partition, &why)
@@ -640,7 +648,7 @@ impl Session {
 
     fn read(&mut self, (topic, index): GroupPartition, place: Place, reader: &mut Reader) {
         let part = (topic.id, index);
-        // It may have been taken away while it was asked for.
+        // The partition may have been revoked while the lookup was in flight.
         if self.is_leaving || !self.member.start(part) {
             return;
         }
@@ -703,7 +711,7 @@ mod tests {
 
     const LIMIT: Duration = Duration::from_secs(30);
 
-    /// The next trouble took over the age of the last one, however long that was over.
+    /// A new failure must not inherit the timer of an earlier failure that no longer matters.
     #[test]
     fn patience_begins_anew_after_trouble_that_vanished() {
         let client = Client::new(Vec::new(), LIMIT, std::sync::Arc::default());
@@ -735,7 +743,7 @@ mod tests {
         assert!(!is_calm(&session));
         session.fenced(&mut reader);
         assert!(is_calm(&session));
-        // What was neither placed nor committed belongs to others.
+        // The partitions whose lookup and commit failed now belong to other members.
         fail(&mut session);
         session.ledger = Ledger::default();
         session.settle_patience();

@@ -43,7 +43,7 @@ impl FromStr for Url {
             _ => (None, text.trim_end_matches('/')),
         };
         let address: HostPort = text.parse()?;
-        // The port is needed: the default of a `HostPort` is Kafka's.
+        // Require an explicit port, because `HostPort` would default to Kafka's.
         if !text.ends_with(&format!(":{}", address.port)) {
             return Err(format!("expected HOST:PORT, such as {DEFAULT_HTTP}"));
         }
@@ -61,7 +61,9 @@ pub(super) struct Site<'a> {
 }
 
 impl<'a> Site<'a> {
-    /// Without a scheme, TLS is as for the other commands. On this machine plain HTTP is tried next: secured nodes have it by default.
+    /// Finds out how to reach the listener. If the URL has no scheme, TLS is used as for the other
+    /// commands. For a loopback address, plain HTTP is tried next, because secured nodes serve it
+    /// there by default.
     pub(super) async fn find(
         url: &'a Url,
         security: &'a Security,
@@ -107,7 +109,7 @@ impl<'a> Site<'a> {
         if status == StatusCode::UNAUTHORIZED {
             bail!("{status}: give --user and the right password, or --token-file");
         }
-        // A node that is not ready says why.
+        // If the node is not ready, the body of `/readyz` gives the reason, so keep it.
         if status != StatusCode::OK && path != "/readyz" {
             let reason = String::from_utf8_lossy(&body);
             let reason = printable(reason.lines().next().unwrap_or_default());

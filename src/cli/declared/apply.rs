@@ -116,7 +116,8 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
             &format!("Apply this plan to {}?", found.name),
             "nothing was changed",
         )?;
-        // The answer may have taken longer than a broker keeps an idle connection.
+        // Reconnect, because the user may have taken longer to confirm than a broker keeps an idle
+        // connection open.
         cluster = Cluster::open(&input.reporting.connect, &input.location)?;
         let current = plan(&declared, &cluster.observe(&declared).await?);
         ensure!(
@@ -237,7 +238,8 @@ fn note_new_queues(declared: &Declared, found: &Observed) {
     }
 }
 
-/// Warns of what no plan corrects: additional topics of a queue, and a dead-letter topic that is missing or takes no letters.
+/// Warns about problems that no plan corrects: additional topics of a queue, and a dead-letter
+/// topic that is missing or does not accept dead letters.
 async fn review_queues(client: &mut Client, declared: &Declared, found: &Observed) {
     for (name, wanted) in &declared.state.queue_topics {
         let Some(started) = found.state.queue_topics.get(name) else {
@@ -278,7 +280,8 @@ async fn review_queues(client: &mut Client, declared: &Declared, found: &Observe
     }
 }
 
-/// A broker of Apache Kafka may answer a change before it shows it.
+/// Waits until the cluster matches the files. An Apache Kafka broker may acknowledge a change
+/// before the change is visible.
 async fn until_equal(cluster: &mut Cluster, declared: &Declared) -> Result<()> {
     let deadline = Instant::now() + cluster.client.timeout();
     let mut pause = RETRY_BACKOFF;

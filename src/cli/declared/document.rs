@@ -10,7 +10,7 @@ use toml::de::{DeTable, DeValue};
 pub(super) struct Node {
     /// `FILE:LINE`
     pub(super) place: String,
-    /// The key that has this value, or that has the list which contains it.
+    /// The key of this value, or of the list that contains it.
     pub(super) key: String,
     is_heading: bool,
     content: Content,

@@ -123,7 +123,8 @@ impl<'a> Executor<'a> {
         Ok(())
     }
 
-    /// Producers cannot register schemas in a subject that a failure has left in the mode IMPORT.
+    /// Restores the declared modes after a failure, because producers cannot register schemas in a
+    /// subject that is left in IMPORT mode.
     async fn restore_modes(&self, registry: &mut Registry, done: &[Step]) {
         let mut modes = BTreeMap::new();
         for step in done {
@@ -223,7 +224,8 @@ impl<'a> Executor<'a> {
     }
 }
 
-/// Whether the cluster may accept `step` only after `earlier`. The brokers' settings bound those of groups, and enable tiering.
+/// Whether the cluster may accept `step` only after `earlier`. For example, the brokers' settings
+/// limit the settings of groups, and enable tiering.
 fn depends_on(step: &Step, earlier: &Step) -> bool {
     let edits = |it: &Step, start: &str| it.edits.iter().any(|edit| edit.key.starts_with(start));
     match (&step.id, &earlier.id) {

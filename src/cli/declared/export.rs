@@ -128,7 +128,8 @@ fn save(directory: &Path, files: &BTreeMap<String, String>, may_replace: bool) -
     }
     for (name, text) in files {
         let path = directory.join(name);
-        // Half a file would reset the settings that it lacks.
+        // Write to a temporary file first, because applying a truncated file would reset the
+        // settings that it lacks.
         let partial = path.with_extension("partial");
         fs::create_dir_all(path.parent().unwrap_or(directory))
             .and_then(|()| fs::write(&partial, text))

@@ -30,7 +30,7 @@ const DEFAULT_SIZE_SETTING: &str = "message.max.bytes";
 pub(super) struct Cluster {
     pub(super) client: Client,
     pub(super) registry: Registry,
-    /// The principal that the login suggests. A certificate or a token suggests none.
+    /// The principal derived from the login name. `None` for a certificate or a token.
     login: Option<String>,
 }
 
@@ -153,7 +153,8 @@ impl Cluster {
         })
     }
 
-    /// Brokers leave out the topics and subjects that a user may not describe, without an error.
+    /// Whether resources may be hidden from this user. Brokers silently omit the topics and
+    /// subjects that a user may not describe.
     pub(super) async fn may_hide_resources(&mut self) -> bool {
         let has_no_acls = acl::all(&mut self.client)
             .await
@@ -209,7 +210,8 @@ async fn topics(client: &mut Client, files: &Declared, found: &mut Observed) -> 
     metadata.topics.retain(|name, topic| {
         !topic.is_internal && !owned::is_internal(name) && files.manages(&Id::Topic(name.clone()))
     });
-    // A partition has additional replicas while it moves. A user who may not list the moves has to count those too.
+    // A partition has additional replicas while it moves. If the user may not list the moves, those
+    // replicas are counted too.
     let moving = match reassign::target_sizes(client).await {
         Err(error)
             if matches!(

@@ -158,7 +158,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Notes the place of a resource, which may be declared only once.
+    /// Records where a resource is declared, and rejects a second declaration.
     fn declare(&mut self, id: &Id, node: &Node) -> Result<()> {
         if let Some((section, name)) = owned::claim(id) {
             self.check_owned(section, &name, node)?;
@@ -172,7 +172,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Files that own some resources of a kind declare no others, which may belong to another team.
+    /// If the files own some resources of a kind, they may not declare others of that kind, which
+    /// could belong to another team.
     fn check_owned(&self, section: Section, name: &str, node: &Node) -> Result<()> {
         let owned = &self.declared.owned;
         if !owned.has(section) || owned.covers(section, name) {
@@ -210,7 +211,7 @@ impl Parser<'_> {
             }
             Some(_) => {}
             None => {
-                // The refusal of a topic's setting suggests a key.
+                // The validation error for a topic setting suggests a similar key.
                 let message = match TopicConfig::normalise(&Settings::from([(
                     key.to_owned(),
                     String::new(),

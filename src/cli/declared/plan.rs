@@ -50,7 +50,7 @@ pub(super) enum Effect {
 /// The request that a step sends about its resource.
 #[derive(Debug, PartialEq)]
 pub(super) enum Action {
-    /// Carries out the step's edits.
+    /// Applies the step's edits.
     Configure,
     CreateTopic(Topic),
     AddPartitions(i32),
@@ -67,7 +67,8 @@ pub(super) enum Action {
         level: Option<String>,
         normalize: Option<bool>,
     },
-    /// `is_checkable` says that the registry can judge the version's compatibility before any other step has run.
+    /// `is_checkable` is set if the registry can check the version's compatibility before any other
+    /// step has run.
     Register {
         version: Box<Version>,
         is_checkable: bool,
@@ -94,7 +95,7 @@ impl Step {
         }
     }
 
-    /// Adds an edit, unless the value stays.
+    /// Adds an edit, unless the value is unchanged.
     fn editing<T: ToString + PartialEq>(
         mut self,
         key: &str,
@@ -131,7 +132,7 @@ struct Planner<'a> {
     files: &'a Declared,
     cluster: &'a Observed,
     plan: Plan,
-    /// The topics that the plan creates, by their names with underscores for dots.
+    /// The topics that the plan creates, keyed by their names with dots replaced by underscores.
     new_topics: BTreeMap<String, String>,
 }
 
@@ -301,7 +302,7 @@ impl Planner<'_> {
                  run `ottla topic create {name}`"
             ));
         }
-        // The cluster validates each new topic alone.
+        // The cluster validates each new topic separately, so it would not detect this collision.
         if let Some(other) = self.new_topics.insert(name.replace('.', "_"), name) {
             self.refuse(
                 id,

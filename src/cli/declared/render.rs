@@ -160,7 +160,7 @@ impl Writer<'_> {
         }
     }
 
-    /// ACLs that differ only in their operation share a block, and a user's blocks stand together.
+    /// ACLs that differ only in their operation share a block, and each user's blocks are adjacent.
     fn acls(&mut self, state: &State) {
         let mut blocks = BTreeMap::<(&str, Acl), Vec<&str>>::new();
         for acl in &state.acls {

@@ -1,4 +1,5 @@
-//! The values of settings: their canonical text, their text for people, and which settings protect records. Pure.
+//! The values of settings: their canonical form, their human-readable form, and which settings
+//! protect records. Pure.
 
 use ottla_config::key::{self, ConfigKey, ValueError};
 use ottla_config::share::TAKES_DEAD_LETTERS;
@@ -33,7 +34,7 @@ pub(super) fn definition(id: &Id, name: &str) -> Option<ConfigKey> {
     }
 }
 
-/// The one text that all spellings of a value have in common.
+/// Returns the canonical text of a value, which is the same for all its spellings.
 pub(super) fn canonical(id: &Id, name: &str, value: &str) -> Result<String, ValueError> {
     let Some(definition) = definition(id, name) else {
         return Ok(value.to_owned());
@@ -73,7 +74,8 @@ pub(super) fn starts_at_oldest_job(values: &Settings) -> bool {
         .is_some_and(|it| it == "earliest")
 }
 
-/// Moves set and remove these settings, so the files leave them alone.
+/// Whether the setting is a throttle. Moves set and remove throttles, so the files do not manage
+/// them.
 pub(super) fn is_throttle(name: &str) -> bool {
     name.contains(".replication.throttled.")
         || name == "replica.alter.log.dirs.io.max.bytes.per.second"
@@ -83,7 +85,7 @@ pub(super) fn is_cleanup_policy(name: &str) -> bool {
     name.ends_with("cleanup.policy")
 }
 
-/// The change of a setting after which records can go sooner.
+/// The kind of change to a setting that lets records be deleted sooner.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Sooner {
     Lower,

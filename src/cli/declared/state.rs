@@ -42,7 +42,8 @@ pub(super) struct State {
 pub(super) struct Topic {
     /// `None` if a file leaves the number to the cluster.
     pub(super) partitions: Option<i32>,
-    /// `None` if a file leaves the number to the cluster, or if the partitions differ in it.
+    /// `None` if a file leaves the number to the cluster, or if the partitions have different
+    /// factors.
     pub(super) replication_factor: Option<i16>,
     pub(super) settings: Settings,
 }
@@ -73,7 +74,7 @@ pub(super) struct Version {
     pub(super) references: Vec<Reference>,
     pub(super) metadata: Option<Value>,
     pub(super) rules: Option<Value>,
-    /// A softly deleted version still serves the records that carry its id.
+    /// A soft-deleted version can still be used to decode the records that carry its id.
     pub(super) is_deleted: bool,
 }
 
@@ -141,7 +142,8 @@ pub(super) enum Password {
 /// The contents of the files.
 #[derive(Debug, Default)]
 pub(super) struct Declared {
-    /// The ids of the only clusters that the files are for, by the place that says so.
+    /// The ids of the clusters to which the files are restricted, keyed by the place of each
+    /// restriction.
     pub(super) cluster_ids: BTreeMap<String, Vec<String>>,
     pub(super) owned: Owned,
     pub(super) state: State,
@@ -196,7 +198,7 @@ impl std::fmt::Display for ClusterName {
     }
 }
 
-/// The managed resources of a cluster, and the surroundings that a plan has to consider.
+/// The managed resources of a cluster, and the context that a plan has to consider.
 #[derive(Debug, Default)]
 pub(super) struct Observed {
     pub(super) name: ClusterName,
@@ -206,7 +208,7 @@ pub(super) struct Observed {
     pub(super) restorable_topics: BTreeSet<String>,
     /// The `max.message.bytes` that each topic of a queue has or will inherit. Read only if a dead-letter topic is missing.
     pub(super) job_size_limits: BTreeMap<String, String>,
-    /// What the brokers require of a dead-letter topic's name, if that is known.
+    /// The prefix that the brokers require in a dead-letter topic's name, if known.
     pub(super) dead_letter_prefix: Option<String>,
     pub(super) foreign_acls: Vec<Acl>,
     pub(super) foreign_subjects: BTreeMap<String, Subject>,
@@ -215,7 +217,8 @@ pub(super) struct Observed {
     pub(super) caller: Caller,
 }
 
-/// Who runs the command, as far as that is known, and the rules that apply besides the ACLs.
+/// The identity of the user who runs the command, as far as it is known, and the rules that apply
+/// besides the ACLs.
 #[derive(Debug, Default)]
 pub(super) struct Caller {
     pub(super) principal: Option<String>,

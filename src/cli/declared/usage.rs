@@ -1,4 +1,5 @@
-//! What a plan would take away with a topic. A part that cannot be read is shown as unknown, and stops nothing.
+//! Finds the data and readers of a topic that a plan would delete. A part that cannot be read is
+//! shown as unknown, and is not an error.
 
 use std::collections::BTreeMap;
 use std::fmt;

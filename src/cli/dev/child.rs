@@ -10,17 +10,17 @@ use anyhow::{Context as _, Result};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc;
 
-/// How much of a log is shown when its node has ended.
+/// The number of log lines shown when a node has exited.
 const LAST_LINES: usize = 5;
 
-/// A node serves.
+/// Reports that a node has started to serve.
 #[derive(Debug)]
 pub(super) struct Serving {
     pub(super) id: u16,
     pub(super) address: String,
 }
 
-/// A process that is killed, if it still runs, as this is dropped.
+/// A node's process. Dropping this kills the process if it is still running.
 #[derive(Debug)]
 pub(super) struct Child {
     id: u16,
@@ -29,8 +29,9 @@ pub(super) struct Child {
 }
 
 impl Child {
-    /// Starts node `id` with its data and its log in `home`. Must be called on the thread that outlives the node: the
-    /// kernel takes the end of that thread for the end of this process.
+    /// Starts node `id` with its data and its log in `home`. Must be called on a thread that
+    /// outlives the node, because the kernel treats the exit of that thread as the death of the
+    /// parent.
     pub(super) fn start(
         id: u16,
         home: &Path,
@@ -59,7 +60,8 @@ impl Child {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(opened)
-            // Ctrl-C goes to this process alone, which asks its nodes to end.
+            // With a separate process group, Ctrl-C reaches only the command, which then stops its
+            // nodes.
             .process_group(0)
             .spawn()
             .with_context(|| format!("cannot start node {id}"))?;
@@ -90,7 +92,7 @@ impl Child {
         let pid = i32::try_from(self.process.id())
             .ok()
             .and_then(Pid::from_raw);
-        // One that has ended needs no signal. Its id is not given away before it is waited for.
+        // A process that has exited needs no signal. Its id is not reused before it is waited for.
         let _ = pid.map(|pid| kill_process(pid, signal));
     }
 
@@ -113,7 +115,7 @@ impl Drop for Child {
     }
 }
 
-/// Reads what a node prints until it ends, so that it never waits for a reader.
+/// Reads a node's output until the node exits, so that the node never blocks on a full pipe.
 fn listen(id: u16, output: ChildStdout, serving: &mpsc::Sender<Serving>) {
     for line in BufReader::new(output).lines().map_while(Result::ok) {
         if let Some(address) = address(&line) {
@@ -123,7 +125,7 @@ fn listen(id: u16, output: ChildStdout, serving: &mpsc::Sender<Serving>) {
     }
 }
 
-/// Where a node listens, from the line that says that it serves.
+/// Extracts a node's address from the line that it prints when it starts to serve.
 fn address(line: &str) -> Option<&str> {
     let (_, rest) = line.split_once(" listening on ")?;
     Some(rest.split_once(',')?.0)

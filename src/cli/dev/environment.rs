@@ -1,11 +1,12 @@
-//! Decides which variables the nodes of a local cluster inherit.
+//! Decides which environment variables the nodes of a local cluster inherit.
 //!
-//! The command often runs in an application's environment, whose `KAFKA_` variables are meant for its clients. Variables also
-//! configure the nodes on purpose, so only those are left out with which the cluster would not work.
+//! The command often runs in an application's environment, whose `KAFKA_` variables are meant for
+//! its clients. Users also set variables to configure the nodes, so only those that would break the
+//! cluster are removed.
 
 use ottla_config::{NodeConfig, Origin, Sources};
 
-/// Removes those variables from `sources`, and returns their names.
+/// Removes the variables that would break the cluster from `sources`, and returns their names.
 pub(super) fn remove_foreign(sources: &mut Sources, has_free_ports: bool) -> Vec<String> {
     // With free ports, a fixed port from the environment would send the clients to another cluster.
     let misleads = |config: &NodeConfig| {
@@ -22,7 +23,7 @@ pub(super) fn remove_foreign(sources: &mut Sources, has_free_ports: bool) -> Vec
     let is_setting =
         |(name, _): &mut (String, String)| name.starts_with("KAFKA_") || name.starts_with("OTTLA_");
     let mut foreign: Vec<_> = trial.env.extract_if(.., is_setting).collect();
-    // A variable may work only beside one that comes after it.
+    // Make two passes, because a variable may be valid only together with a later one.
     for _ in 0..2 {
         foreign.retain(|variable| {
             trial.env.push(variable.clone());
@@ -30,7 +31,7 @@ pub(super) fn remove_foreign(sources: &mut Sources, has_free_ports: bool) -> Vec
         });
     }
     if !works(&trial) {
-        // The flags are wrong, which the node explains.
+        // The flags themselves are invalid. The node will report the reason.
         return Vec::new();
     }
     *sources = trial;

@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 
-/// Holds a port per node, a line each. The quorum knows its members by these ports, so they stay.
+/// The file that holds one port per node, one per line. The ports must not change, because the
+/// quorum identifies its members by them.
 const PORTS: &str = "quorum-ports";
 
-/// A directory; one of our own making is removed at the end.
+/// The cluster's directory. A temporary one is removed on drop.
 #[derive(Debug)]
 pub(super) struct Home {
     path: PathBuf,
@@ -24,7 +25,7 @@ impl Home {
         let of_our_own =
             || std::env::temp_dir().join(format!("ottla-dev-{:016x}", rand::random::<u64>()));
         let path = dir.unwrap_or_else(of_our_own);
-        // What lies where the temporary one is to be is not ours to remove.
+        // A temporary directory must be new, because it is removed later with all its contents.
         let made = if is_temporary {
             fs::create_dir(&path)
         } else {
@@ -57,7 +58,8 @@ impl Home {
         };
         let count = usize::from(count);
         if count < ports.len() {
-            // The others would wait for a majority of more nodes than there are.
+            // Otherwise the nodes would wait for a majority that includes nodes which were not
+            // started.
             bail!(
                 "{} holds {} nodes: start at least that many, or use another data directory",
                 self.path.display(),
@@ -65,7 +67,7 @@ impl Home {
             );
         }
         ports.extend(free_ports(count - ports.len()).context("cannot find free ports")?);
-        // A node alone has no quorum listener, and can be joined by others later.
+        // A single node has no quorum listener, and other nodes can join it later.
         if count > 1 {
             let lines: Vec<_> = ports.iter().map(|port| format!("{port}\n")).collect();
             fs::write(&file, lines.concat())
@@ -81,13 +83,13 @@ impl Home {
 impl Drop for Home {
     fn drop(&mut self) {
         if self.is_temporary {
-            // Nothing to be done about a file that stays.
+            // Ignore errors, because nothing can be done about a file that cannot be removed.
             let _ = fs::remove_dir_all(&self.path);
         }
     }
 }
 
-/// All are held until the last is found, so that no two are the same.
+/// Keeps every port bound until the last one is found, so that all ports are distinct.
 fn free_ports(count: usize) -> io::Result<Vec<u16>> {
     let listeners: Vec<_> = (0..count)
         .map(|_| TcpListener::bind("127.0.0.1:0"))

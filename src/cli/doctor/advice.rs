@@ -2,7 +2,7 @@
 
 use ottla_telemetry::facts::Exposure;
 
-/// What one broker has said about its setup. A part is `None` if the broker has not said it.
+/// The setup that one broker has reported. A field is `None` if the broker did not report it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Setup {
     pub(super) exposure: Option<Exposure>,

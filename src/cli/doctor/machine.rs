@@ -8,12 +8,13 @@ use ottla_telemetry::problems::{Code, Problem};
 use super::report::{Check, Notes};
 use crate::log_dirs::LogDir;
 
-/// Clocks that NTP keeps differ by milliseconds.
+/// Clocks that NTP synchronizes differ only by milliseconds.
 const SKEW_MS_MAX: i64 = 2000;
 /// A spinning disk takes about a tenth of this.
 const FSYNC_MS_MAX: u64 = 100;
 
-/// A broker's clock between two readings of ours, in milliseconds since 1970.
+/// A reading of a broker's clock between two readings of the local clock, in milliseconds
+/// since 1970.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
     pub(super) asked: i64,

@@ -125,7 +125,8 @@ mod tests {
     use super::super::report::verdict;
     use super::*;
 
-    /// One topic of one partition, and a broker for each rack. An empty rack is none.
+    /// Builds a cluster with one single-partition topic and one broker per entry of `racks`. An
+    /// empty string means no rack.
     fn cluster(topic: &str, replicas: &[i32], racks: &[&str]) -> Metadata {
         let partition = Partition {
             error: ErrorCode::None,

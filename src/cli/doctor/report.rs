@@ -90,7 +90,7 @@ impl Serialize for Check {
     }
 }
 
-/// What the checks have noted so far. Equal notes about several brokers become one.
+/// The findings of the checks so far. Identical notes about several brokers are merged.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     /// The broker that new notes are about.
@@ -124,7 +124,7 @@ impl Notes {
     /// Notes the cluster's list of problems.
     pub(super) fn list(&mut self, listing: Listing) {
         for one in &listing.problems {
-            // The visit to such a broker gives a more exact finding.
+            // Connecting to that broker directly gives a more precise finding.
             if one.known_code() == Some(Code::BrokerUnreachable) {
                 self.skip([Check::Health], &one.message);
                 continue;
@@ -293,7 +293,7 @@ impl Report for Diagnosis {
     }
 }
 
-/// The problems that `check` finds and the reasons for which it is skipped, as one text.
+/// Runs `check`, and returns its findings and its reasons for skipping as one string.
 #[cfg(test)]
 pub(super) fn verdict(check: impl FnOnce(&mut Notes)) -> String {
     let mut notes = Notes::default();

@@ -22,7 +22,7 @@ use crate::{facts, log_dirs};
 
 /// A name that takes longer to resolve counts as unknown.
 const RESOLVE_WITHIN: Duration = Duration::from_secs(5);
-/// The clock is read this often, and the reading with the shortest round trip counts.
+/// The number of times the clock is read. The reading with the shortest round trip is used.
 const READINGS: usize = 3;
 const ADVERTISE: &str = "set advertised.listeners of the broker to an address at which clients reach that very broker, and restart it";
 const STANDALONE: &str = "its settings name no other node, so with an empty disk it could create a second cluster: restart it with its \
@@ -49,7 +49,7 @@ pub(super) struct Visit {
 }
 
 impl Visit {
-    /// `client` asks the advertised address only.
+    /// `client` must connect only to the advertised address.
     pub(super) async fn make(self, mut client: Client) -> (Notes, Setup) {
         let mut setup = Setup::default();
         let mut notes = Notes::about(self.id);
@@ -130,7 +130,8 @@ impl Visit {
     }
 }
 
-/// Notes why `subject`, an address, cannot be used. `usual` is the check and the cure unless the error calls for others.
+/// Records why the address `subject` cannot be used. `usual` is the default check and cure, which
+/// some errors override.
 pub(super) async fn note_failure(
     subject: &str,
     error: &ClientError,

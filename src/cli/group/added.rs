@@ -1,8 +1,9 @@
-//! The groups that read a topic which gets more partitions.
+//! Prepares the groups that read a topic for that topic's new partitions.
 //!
-//! A consumer with `auto.offset.reset=latest` starts at the end of a partition in which its group has no offset. It would skip what was
-//! produced before it noticed the partition, so the start of each added partition is committed for the group. Share groups start there
-//! by themselves.
+//! A consumer with `auto.offset.reset=latest` starts at the end of a partition in which its group
+//! has no offset. It would skip the records produced before it noticed the partition, so the
+//! command commits the start of each new partition for the group. Share groups start there
+//! automatically.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -29,7 +30,7 @@ pub(crate) type Readers = BTreeMap<String, Vec<String>>;
 struct Found {
     group: String,
     may_have_members: bool,
-    /// `None` if the coordinator has refused to tell.
+    /// `None` if the coordinator refused to report the group's offsets.
     committed_topics: Option<BTreeSet<String>>,
 }
 
@@ -79,7 +80,7 @@ async fn of_broker(client: &Client, broker: i32) -> Result<Vec<Found>, ClientErr
     Ok(found.collect())
 }
 
-/// What the group reads, at least as far as `wanted` is concerned.
+/// Returns the topics that the group reads. Topics outside `wanted` may be missing from the result.
 async fn topics_of(
     client: &mut Client,
     found: Found,

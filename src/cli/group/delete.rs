@@ -37,7 +37,7 @@ struct Outcome {
     group: String,
     /// `deleted`, `would-delete` or `failed`
     status: &'static str,
-    /// Kafka's name of the error that the coordinator answered with.
+    /// Kafka's name for the error that the coordinator returned.
     error: Option<&'static str>,
     message: Option<String>,
 }
@@ -85,7 +85,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         let outcome = match outcome {
             Ok(outcome) => outcome,
             Err(error) if options.groups.len() == 1 => return Err(error),
-            // Others have other coordinators, and what became of them is to be said.
+            // Continue, because the other groups may have other coordinators, and their outcomes
+            // must be reported too.
             Err(error) => Outcome::failed(group, &error),
         };
         outcomes.groups.push(outcome);
@@ -123,7 +124,7 @@ async fn delete(client: &mut Client, group: &str) -> Result<Outcome> {
         bail!("the group is missing from the coordinator's response");
     };
     let code = match result.error_code {
-        // The try before was carried out, and its answer was that it may not have been.
+        // An earlier attempt with an unknown outcome has deleted the group.
         ErrorCode::GroupIdNotFound if answer.is_repeat() => ErrorCode::None,
         code => code,
     };

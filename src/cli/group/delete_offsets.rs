@@ -1,4 +1,4 @@
-//! `ottla group delete-offsets`: the group forgets how far it is in topics.
+//! `ottla group delete-offsets`: deletes a group's committed offsets in some topics.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -46,7 +46,7 @@ struct Deleted {
 struct DeletedPartition {
     topic: String,
     partition: i32,
-    /// What the group had committed.
+    /// The offset that the group had committed.
     offset: Option<i64>,
     /// `deleted` or `failed`
     status: &'static str,
@@ -83,7 +83,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         );
     }
     let mut committed = offsets(&mut client, group, is_share).await?;
-    // Also those of topics that exist no more: the coordinator refuses them, and its answer says so.
+    // Include the offsets of deleted topics. The coordinator refuses to delete them, and its
+    // response reports that.
     committed.retain(|(topic, partition), offset| {
         let mut scopes = options.topics.iter();
         scopes.any(|scope| scope.wants(topic, *partition)) && !matches!(offset, Ok(None))
@@ -143,7 +144,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
 }
 
-/// What to do about the offsets that stay.
+/// Builds the error message, with advice, if any offsets were not deleted.
 fn failure(deleted: &Deleted) -> Option<String> {
     let errors = deleted.partitions.iter().filter_map(|one| one.error);
     let errors: Vec<&str> = errors.collect();

@@ -1,7 +1,7 @@
-//! `ottla group describe`: offsets and lag, members, state.
+//! `ottla group describe`: a group's offsets, lag, members and state.
 //!
-//! - The JSON always has everything; the flags choose among the tables.
-//! - A group that is not there or cannot be asked does not keep the others from being shown.
+//! - The JSON output is always complete. The flags only select which tables are printed.
+//! - If one group is missing or cannot be queried, the others are still shown.
 
 mod watched;
 
@@ -62,7 +62,7 @@ pub(super) struct GroupDescription {
     #[serde(flatten)]
     pub(super) group: Group,
     pub(super) coordinator: CoordinatorDescription,
-    /// Over all partitions; null unless that of each is known.
+    /// The total over all partitions. Null unless every partition's lag is known.
     pub(super) lag: Option<i64>,
     /// Only a share group has these sums over its partitions.
     #[serde(flatten)]
@@ -79,7 +79,7 @@ pub(super) struct CoordinatorDescription {
     pub(super) address: String,
 }
 
-/// How far a group is in a partition that it has committed, or that a member reads.
+/// A group's progress in a partition that has a committed offset or is assigned to a member.
 #[derive(Debug, Serialize)]
 pub(super) struct Progress {
     pub(super) topic: String,
@@ -97,7 +97,7 @@ pub(super) struct Progress {
     pub(super) member_id: Option<String>,
     pub(super) client_id: Option<String>,
     pub(super) host: Option<String>,
-    /// Why the log's end, or what was committed, is not known.
+    /// Why the log end offset or the committed offset is unknown.
     pub(super) error: Option<&'static str>,
 }
 
@@ -221,12 +221,12 @@ async fn describe(client: &mut Client, name: &str) -> Result<Option<GroupDescrip
     }))
 }
 
-/// None for a group without partitions, too: nothing says that it is where it should be.
+/// Also returns `None` for a group without partitions, because nothing shows that it has caught up.
 fn lag_of_all(partitions: &[Progress]) -> Option<i64> {
     let lag = |one: &Progress| {
-        // Where nothing was ever written a group without an offset is behind nothing.
+        // A group without an offset has no lag in a partition that was never written to.
         let nothing = Some(0).filter(|_| one.log_end_offset == Some(0));
-        // An offset past the end of its log makes no other partition's lag smaller.
+        // An offset beyond the end of its log must not reduce the total.
         Some(one.lag.or(nothing)?.max(0))
     };
     let mut lags = partitions.iter().map(lag);
@@ -265,10 +265,11 @@ impl Assigned {
     }
 }
 
-/// Where a log ends, or the partition's error; no error where its leader could not be asked.
+/// A log's end offset, or the partition's error. The error is `None` if the leader could not be
+/// asked.
 type End = Result<i64, Option<ErrorCode>>;
 
-/// Asked once: a partition of a topic that is gone has no end, and is no reason to wait.
+/// Does not retry, because a partition of a deleted topic has no end offset to wait for.
 async fn ends(client: &mut Client, keys: &[(String, i32)]) -> BTreeMap<(String, i32), End> {
     let level = Isolation::ReadUncommitted;
     let asked = client.offsets_now(keys, At::Latest, level).await;
@@ -333,7 +334,7 @@ mod tests {
         }
     }
 
-    /// A script that waits for a lag of 0 must not take what nobody knows for it.
+    /// A script that waits for a lag of 0 must not mistake an unknown lag for 0.
     #[test]
     fn the_lag_of_all_is_known_if_each_is() {
         let row = |lag: Option<i64>, end: End| Progress {

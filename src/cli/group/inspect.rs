@@ -1,7 +1,7 @@
-//! What a group's coordinator knows of it, for all types of group in one shape.
+//! Describes a group through its coordinator, in one form for all group types.
 //!
-//! What the members of a classic group told each other through the coordinator is theirs: an
-//! assignment that cannot be read is shown as unknown, and is no error.
+//! The members of a classic group exchange data that is opaque to the coordinator. An assignment
+//! that cannot be decoded is therefore shown as unknown, and is not an error.
 
 use anyhow::{Result, bail};
 use ottla_client::{Client, ClientError, CommittedOffsets};
@@ -51,7 +51,7 @@ pub(super) struct Member {
     pub(super) subscribed_regex: Option<String>,
     /// Null if it cannot be read.
     pub(super) assignment: Option<Vec<Assigned>>,
-    /// What the member is about to get; null in a classic group and in a share group.
+    /// The member's upcoming assignment. Null in a classic group and in a share group.
     pub(super) target_assignment: Option<Vec<Assigned>>,
 }
 
@@ -62,7 +62,8 @@ pub(super) struct Assigned {
     pub(super) partitions: Vec<i32>,
 }
 
-/// Asks for a group; `None` if there is none of that name. An error does not name the group.
+/// Describes a group, or returns `None` if it does not exist. Errors do not include the group's
+/// name.
 pub(super) async fn inspect(client: &mut Client, group: &str) -> Result<Option<Group>> {
     if let Some(found) = consumer_group(client, group).await? {
         return Ok(Some(found));
@@ -113,7 +114,7 @@ async fn consumer_group(client: &mut Client, group: &str) -> Result<Option<Group
         ..ConsumerGroupDescribeRequest::default()
     };
     let answer = match client.call_coordinator(group, &request).await {
-        // It has classic groups only.
+        // The broker does not support the consumer protocol.
         Err(ClientError::NoCommonVersion { .. }) => return Ok(None),
         answer => answer?,
     };
@@ -139,7 +140,7 @@ async fn classic_group(client: &mut Client, group: &str) -> Result<Option<Group>
         bail!("the group is missing from the coordinator's response");
     };
     match found.error_code {
-        // How brokers before version 6 say that there is none.
+        // Before version 6, this is how brokers report a group that does not exist.
         ErrorCode::None if found.group_state == "Dead" => Ok(None),
         ErrorCode::None => Ok(Some(Group::of_classic(found))),
         ErrorCode::GroupIdNotFound => Ok(None),
@@ -210,12 +211,13 @@ impl Group {
         self.kind == share::TYPE
     }
 
-    /// Nobody reads for the group.
+    /// Whether the group has no members.
     pub(super) fn is_idle(&self) -> bool {
         self.members.is_empty() && matches!(self.state.as_str(), "Empty" | "Dead")
     }
 
-    /// Who reads a partition: in a rebalance it may be two for a moment, then the first.
+    /// The member that reads a partition. During a rebalance there may briefly be two, and this
+    /// returns the first.
     pub(super) fn reader(&self, topic: &str, partition: i32) -> Option<&Member> {
         self.members
             .iter()
@@ -307,7 +309,7 @@ fn read_subscription(bytes: &[u8]) -> Option<Vec<String>> {
     )
 }
 
-/// Members get no bytes before the group is stable: no partitions.
+/// Empty bytes mean no partitions, because members get no assignment until the group is stable.
 fn read_assignment(bytes: &[u8]) -> Option<Vec<Assigned>> {
     if bytes.is_empty() {
         return Some(Vec::new());

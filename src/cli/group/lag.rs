@@ -1,4 +1,5 @@
-//! The lag of many groups at once: their offsets from the coordinators, and then the ends of all those logs.
+//! Computes the lag of many groups at once. It fetches their offsets from the coordinators, and
+//! then the end offsets of all those logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use tokio::task::JoinSet;
 use super::share;
 use crate::say;
 
-/// Takes the groups by coordinator. The result lacks the groups whose lag is not known.
+/// `groups` is keyed by coordinator. The result omits the groups whose lag is unknown.
 pub(super) async fn of_groups(
     client: &mut Client,
     groups: BTreeMap<i32, Vec<String>>,

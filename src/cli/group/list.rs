@@ -1,4 +1,4 @@
-//! `ottla group list`: every broker names the groups that it coordinates.
+//! `ottla group list`: asks every broker for the groups that it coordinates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -63,15 +63,17 @@ struct List {
 #[derive(Debug, Serialize)]
 struct Listed {
     group: String,
-    /// Empty where the broker is too old to say.
+    /// Empty if the broker is too old to report it.
     #[serde(rename = "type")]
     group_type: String,
-    /// Empty where the broker is too old to say.
+    /// Empty if the broker is too old to report it.
     state: String,
-    /// What the members are: `consumer`, `connect`, ...; empty for offsets without members.
+    /// The kind of members, such as `consumer` or `connect`. Empty for a group that only stores
+    /// offsets.
     protocol_type: String,
     coordinator: i32,
-    /// Over the partitions in which the group has committed offsets; null unless that of each is known.
+    /// The total over the partitions in which the group has committed offsets. Null unless the lag
+    /// of each is known.
     lag: Option<i64>,
 }
 
@@ -106,7 +108,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let listing = coordinators::list(&mut client, GROUP_TOPIC, ask).await?;
     let mut groups = listing.entries;
     access::note_hidden(&mut client, "groups and topics").await;
-    // Brokers that know no filters name all groups.
+    // Brokers that do not support filters return all groups.
     let lacks = |wanted: &[&str], said: fn(&Listed) -> &str| {
         !wanted.is_empty() && groups.iter().any(|one: &Listed| said(one).is_empty())
     };

@@ -18,7 +18,7 @@ const EXPECTED: &str = "expected TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION
 #[derive(Debug, Default)]
 pub(super) struct OffsetsFile {
     pub(super) offsets: BTreeMap<(String, i32), i64>,
-    /// What the user should know about how the file was read.
+    /// Notes for the user about how the file was interpreted.
     pub(super) remarks: Vec<String>,
 }
 
@@ -136,7 +136,7 @@ fn text_rows(text: &str, remarks: &mut Vec<String>) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// Excel's `sep=;` counts as one.
+/// Excel's `sep=;` line also counts as a comment.
 fn is_comment(line: &str) -> bool {
     let line = line.trim_start();
     line.starts_with('#') || (line.starts_with("sep=") && line.trim_end().len() <= 5)
@@ -154,7 +154,7 @@ fn fields(line: &str) -> Vec<String> {
     if fields.len() == 1 {
         let mut words = split(line, char::is_whitespace);
         words.retain(|word| !word.is_empty());
-        // A sentence stays in one piece.
+        // Split at blanks only if the line looks like a row or a header, not like a sentence.
         let is_row = words.iter().filter_map(|word| whole_number(word)).count() >= 2;
         if is_row
             || words
@@ -170,7 +170,7 @@ fn fields(line: &str) -> Vec<String> {
     fields
 }
 
-/// Splits outside of double quotes, in which two of them stand for one.
+/// Splits at separators outside double quotes. Inside quotes, `""` stands for one quote.
 fn split(line: &str, is_separator: impl Fn(char) -> bool) -> Vec<String> {
     let (mut fields, mut field, mut is_quoted) = (Vec::new(), String::new(), false);
     let mut rest = line.chars().peekable();
@@ -186,7 +186,8 @@ fn split(line: &str, is_separator: impl Fn(char) -> bool) -> Vec<String> {
     fields.iter().map(|one| one.trim().to_owned()).collect()
 }
 
-/// A spreadsheet may add `.0` or `.00`. Three zeros may be thousands, so `1.000` is not a number here.
+/// A spreadsheet may append `.0` or `.00`. In `1.000` the dot may be a thousands separator, so that
+/// is not accepted as a number.
 fn whole_number(text: &str) -> Option<i64> {
     let mut endings = [".0", ".00", ",0", ",00"].into_iter();
     let digits = endings.find_map(|ending| text.strip_suffix(ending));

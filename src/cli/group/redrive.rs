@@ -1,7 +1,10 @@
-//! `ottla queue redrive` and `ottla group redrive`: write the records of a share group's dead letters to their topics again.
+//! `ottla queue redrive` and `ottla group redrive`: write the records of a share group's dead
+//! letters back to their topics.
 //!
-//! - The bookmark passes a letter only after its record is replicated, so a failure can repeat a record but not lose it.
-//! - A run stops at the letters that existed when it began, so a record that dies again does not go round in circles.
+//! - The bookmark advances past a letter only after its record is replicated, so a failure can
+//!   duplicate a record but not lose it.
+//! - A run handles only the letters that existed when it started, so a record that fails again
+//!   cannot cause an endless loop.
 
 mod bookmark;
 mod letter;
@@ -69,7 +72,7 @@ pub(crate) struct Options {
     reporting: Reporting,
 }
 
-/// The topic takes no record, so skipping the letter would only lose it.
+/// The target topic accepts no records at all, so skipping the letter would only lose it.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", message(.0))]
 struct UnusableTarget(anyhow::Error);
@@ -190,7 +193,7 @@ async fn dead_letter_topic(client: &mut Client, options: &Options) -> Result<Str
     Ok(topic)
 }
 
-/// The first signal lets the run save its bookmark, and the second one ends it at once.
+/// The first signal lets the run save its bookmark and stop. The second one aborts it immediately.
 async fn await_stop(is_stopping: &Cell<bool>) -> Result<()> {
     if embedded::is_inside_node() {
         tokio::time::sleep(CONSOLE_TIME).await;
@@ -211,7 +214,8 @@ impl Redrive<'_> {
             self.report.deleted = self.report.deleted.saturating_add(missed);
             range.start = range.start.max(self.bookmark.position(&place, range.end)?);
             if !range.is_empty() || missed > 0 {
-                // A user who may not move the bookmark must find that out before anything is sent.
+                // Save first, so that a user who may not move the bookmark gets the error before
+                // anything is sent.
                 self.save(&place, range.start).await?;
             }
             while !range.is_empty() && !self.report.has_more {
@@ -281,7 +285,8 @@ impl Redrive<'_> {
 
     async fn one(&mut self, letter: Letter) -> Result<()> {
         let (origin, offset, digest) = (letter.origin.clone(), letter.offset, letter.digest());
-        // Whoever can write a letter must not be able to make the operator read or write any topic that it names.
+        // Anyone who can write a letter could otherwise make the operator read or write an
+        // arbitrary topic.
         let is_read = self.partitions.contains_key(&(origin.0.clone(), 0));
         if !is_read && (self.options.to.is_none() || !letter.has_copy) {
             // For a letter without a copy, --to is no alternative.
@@ -331,7 +336,7 @@ impl Redrive<'_> {
         Ok(())
     }
 
-    /// The whole record of a letter, or `None` if it is lost.
+    /// Returns the complete record of a letter, or `None` if that record is lost.
     async fn restore(&mut self, letter: Letter) -> Result<Option<Record>> {
         // Kafka and older releases copy no headers, so a copy without any is compared with its original too.
         if letter.has_copy && !letter.record.headers.is_empty() {

@@ -1,8 +1,9 @@
-//! `ottla group reset-offsets`: chooses where a group goes on reading.
+//! `ottla group reset-offsets`: sets the offsets from which a group continues to read.
 //!
-//! - Without `--execute` nothing is changed.
-//! - A group with members is refused: they would go on from where they are and commit that.
-//! - An offset that lies outside of the log is moved to its nearest end, and said to be.
+//! - Without `--execute`, nothing is changed.
+//! - A group with members is rejected, because they would continue from their own positions and
+//!   commit those.
+//! - An offset outside the log is clamped to the log's nearest end, and the command reports that.
 
 mod goal;
 pub(super) mod import;
@@ -71,7 +72,7 @@ struct Reset {
     #[serde(skip)]
     target: Target,
     executed: bool,
-    /// The moment that was understood, where one was asked for.
+    /// The parsed time, if the reset is to a point in time.
     time: Option<String>,
     partitions: Vec<PartitionReset>,
 }
@@ -82,7 +83,7 @@ struct PartitionReset {
     partition: i32,
     before: Option<i64>,
     after: i64,
-    /// What was asked for, where that lies outside of the log.
+    /// The requested offset, if it lies outside the log.
     asked: Option<i64>,
     log_start_offset: i64,
     log_end_offset: i64,
@@ -137,7 +138,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     conclude(&mut client, reset, options.reporting.format()).await
 }
 
-/// Shows a planned reset, and carries it out unless it is a dry run.
+/// Shows a planned reset, and executes it unless it is a dry run.
 async fn conclude(client: &mut Client, mut reset: Reset, format: OutputFormat) -> Result<()> {
     if !reset.target.exists {
         let verb = if reset.executed {
@@ -294,7 +295,8 @@ async fn plan(
     let level = Isolation::ReadUncommitted;
     let starts = client.all_offsets(partitions, At::Earliest, level).await?;
     let ends = client.all_offsets(partitions, At::Latest, level).await?;
-    // A time is the goal of all partitions or of none.
+    // Either all partitions are reset to a timestamp or none is, so it is enough to check the
+    // first.
     let at_times = match goals.values().next().copied() {
         Some(Goal::TimestampMs(ms)) => {
             client

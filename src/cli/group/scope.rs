@@ -5,7 +5,7 @@ use std::str::FromStr;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct TopicScope {
     pub(super) topic: String,
-    /// None is all.
+    /// `None` means all partitions.
     pub(super) partitions: Option<Vec<i32>>,
 }
 
@@ -14,7 +14,7 @@ impl FromStr for TopicScope {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let expected = || "expected TOPIC or TOPIC:PARTITION,...".to_owned();
-        // No name of a topic has a colon.
+        // A topic name cannot contain a colon.
         let (topic, list) = match text.split_once(':') {
             Some((topic, list)) => (topic, Some(list)),
             None => (text, None),

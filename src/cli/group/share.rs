@@ -140,7 +140,8 @@ pub(super) fn total(
     values.reduce(|sum, value| Some(sum?.saturating_add(value?)))?
 }
 
-/// The same for a count of failures, of which there are none in a partition that the group has not started to read.
+/// Like `total`, for a count of failures. It skips the partitions that the group has not started to
+/// read, because they have none.
 fn total_of_started(partitions: &SharePartitions, of: fn(&Counts) -> Option<i64>) -> Option<i64> {
     let started = partitions
         .values()
@@ -169,7 +170,8 @@ pub(super) fn start_offsets(partitions: &SharePartitions) -> CommittedOffsets {
     offsets.collect_tree()
 }
 
-/// Sets start offsets, and creates the group if it does not exist. If the group has members, each outcome says so.
+/// Sets start offsets, and creates the group if it does not exist. If the group has members, every
+/// outcome is `NonEmptyGroup`.
 pub(crate) async fn alter(
     client: &mut Client,
     group: &str,
@@ -229,13 +231,14 @@ pub(crate) enum Start {
     Occupied,
 }
 
-/// Gives the group the oldest record as its start in each partition that it has not started to read.
+/// Sets the group's start offset to the oldest record in each partition that it has not started to
+/// read.
 pub(crate) async fn start_at_beginning(
     client: &mut Client,
     group: &str,
     mut unread: Vec<(String, i32)>,
 ) -> Result<Start> {
-    // The second look finds the offsets of another member that has started at the same time.
+    // The second attempt finds the offsets set by another member that started at the same time.
     for _ in 0..2 {
         let known = partitions(client, group).await?;
         unread.retain(|key| {
@@ -270,7 +273,7 @@ pub(crate) fn how_to_start_over(group: &str) -> String {
     )
 }
 
-/// Deletes the group's progress in the whole topics of these offsets.
+/// Deletes the group's progress in every partition of the topics that appear in `offsets`.
 pub(super) async fn delete(
     client: &mut Client,
     group: &str,
@@ -305,7 +308,7 @@ pub(super) async fn delete(
     Ok(outcomes.collect_tree())
 }
 
-/// The end of a message to somebody who expects a share group to start elsewhere.
+/// The last part of a message for a user who expects a share group to start at another offset.
 pub(crate) fn how_to_move(group: &str) -> String {
     format!("and once it has started, only `ottla group reset-offsets {group}` moves it")
 }

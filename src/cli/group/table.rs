@@ -189,7 +189,8 @@ impl Description {
     }
 }
 
-/// What is committed. With the end of the log known, an error says why this is not.
+/// The cell for the committed offset. If the log end offset is known, an error must concern the
+/// committed offset, so it is shown here.
 fn current(row: &Progress) -> String {
     match (row.committed_offset, row.error) {
         (None, Some(error)) if row.log_end_offset.is_some() => error.to_owned(),
@@ -246,7 +247,7 @@ mod tests {
         }
     }
 
-    /// An error about the committed offset stood in the place of the end, which was known.
+    /// An error about the committed offset must not replace a log end offset that is known.
     #[test]
     fn an_error_stands_in_the_place_of_what_it_is_about() {
         let cells = |row: Progress| (current(&row), end(&row));

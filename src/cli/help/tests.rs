@@ -43,7 +43,7 @@ const EXEMPT: &[&str] = &[
     "ottla profile edit",
 ];
 
-/// Every command with its whole name.
+/// Returns every command with its full name.
 fn tree(root: &Command) -> Vec<(String, &Command)> {
     let mut all = vec![(root.get_name().to_owned(), root)];
     for (name, command) in root.get_subcommands().flat_map(tree) {
@@ -120,7 +120,8 @@ fn words(line: &str) -> Vec<&str> {
         .collect()
 }
 
-/// The descriptions of possible values made clap use its long layout, in which this page had over 200 lines.
+/// The descriptions of possible values must not trigger clap's long layout, in which this page has
+/// over 200 lines.
 #[test]
 fn the_help_of_produce_has_the_compact_layout() {
     let page = |flag: &str| {

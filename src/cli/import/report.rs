@@ -1,4 +1,4 @@
-//! What an import has brought along, or would bring, and what it leaves behind.
+//! Reports what an import has copied or would copy, and what it leaves behind.
 
 use std::io::{self, Write};
 

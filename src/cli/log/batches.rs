@@ -1,4 +1,4 @@
-//! A partition's segment: its batches, and with `--records` what is in them.
+//! Dumps a partition's segment: its batches, and with `--records` their records.
 
 use std::io::Read;
 
@@ -11,7 +11,7 @@ use super::sink::{Line, Sink};
 use crate::output::optional;
 use crate::value::rfc3339;
 
-/// What one batch may decompress to.
+/// The maximum decompressed size of one batch.
 const RECORDS_SIZE_MAX: usize = 256 * 1024 * 1024;
 
 #[derive(Serialize)]
@@ -156,7 +156,7 @@ impl Line for RecordLine {
     }
 }
 
-/// Reads batch after batch; `start` was read from the file already.
+/// Dumps the batches one by one. `start` holds the bytes that were already read from the file.
 pub(super) fn dump(
     start: &[u8],
     file: impl Read,

@@ -103,7 +103,7 @@ pub(super) fn times(base: Offset, bytes: &[u8], sink: &mut Sink) -> Result<()> {
     Ok(index.verify()?)
 }
 
-/// Kafka keeps an index in use at its full size: zeros after the last entry were never written.
+/// Strips the zeros after the last entry. Kafka preallocates an active index at its full size.
 fn written(bytes: &[u8], entry_size: usize) -> &[u8] {
     let used = bytes
         .iter()

@@ -58,7 +58,7 @@ struct Damaged {
     lost: Vec<Offsets>,
     /// The offsets that this command has skipped.
     skipped: Vec<Offsets>,
-    /// Why it could not skip them.
+    /// Why the command could not skip the lost offsets.
     error: Option<String>,
     /// All replicas, as they were before anything was skipped.
     replicas: Vec<ReplicaLog>,
@@ -255,7 +255,8 @@ impl Repairs {
 }
 
 impl Damaged {
-    /// The offsets at which consumers stop, which a skip gives up: all holes of the leader.
+    /// The offsets at which consumers stop, and which a skip gives up. They are all the holes of
+    /// the leader's log.
     fn unreadable(&self) -> Vec<Offsets> {
         let leader = self
             .replicas

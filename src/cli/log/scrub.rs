@@ -17,7 +17,7 @@ use crate::replica_logs::{self, ReplicaLog, unanswered};
 use crate::value::cell_bytes;
 use crate::{Reporting, say};
 
-/// Between two questions whether a scrub has finished.
+/// The interval between checks of whether a scrub has finished.
 const PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Debug, clap::Args)]
@@ -96,7 +96,8 @@ pub(super) async fn run(request: &Request, reporting: &Reporting) -> Result<()> 
 /// The partitions that one broker is to scrub; `None` stands for all of them.
 type Wanted = Option<Vec<RepairLogsRequestTopic>>;
 
-/// The brokers that have something to scrub. Fenced brokers are among them, so that the report shows what was left out.
+/// The brokers that have logs to scrub. Fenced brokers are included, so that the report shows which
+/// logs were skipped.
 async fn plan(
     client: &mut Client,
     metadata: &Metadata,

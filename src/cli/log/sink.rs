@@ -1,7 +1,7 @@
-//! Where a dump goes: rows under headers, or JSON lines.
+//! Writes a dump as table rows or as JSON lines.
 //!
-//! Rows are written as they come, whatever the size of the file, so a column has a fixed width that
-//! a longer cell may exceed.
+//! Rows are streamed, because the file may be of any size. Each column therefore has a fixed width,
+//! which a longer cell may exceed.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -16,7 +16,7 @@ pub(super) trait Line: Serialize {
     const KIND: &'static str;
     /// Headers with their widths.
     const COLUMNS: &'static [(&'static str, usize)];
-    /// Stands before the rows of what belongs to the row above.
+    /// The prefix for rows that are nested under the preceding row.
     const PREFIX: &'static str = "";
 
     fn cells(&self) -> Vec<String>;
@@ -26,7 +26,7 @@ pub(super) struct Sink {
     out: Stdout,
     format: OutputFormat,
     file: String,
-    /// The kinds whose headers stand above.
+    /// The kinds of line whose headers have already been printed.
     kinds: Vec<&'static str>,
     is_first: bool,
 }
@@ -50,7 +50,7 @@ impl Sink {
         }
     }
 
-    /// What follows is from this file.
+    /// Starts the output for another file.
     pub(super) fn open(&mut self, file: &Path) {
         self.file = file.display().to_string();
         self.kinds.clear();

@@ -51,7 +51,7 @@ impl Line for ProducerLine {
 }
 
 pub(super) fn producers(end: Offset, bytes: &[u8], sink: &mut Sink) -> Result<()> {
-    // At the beginning of time nobody has expired.
+    // At time zero, no producer has expired.
     let never = std::time::Duration::MAX;
     let states = ProducerStates::decode(bytes, end, WallMillis::ZERO, never)?;
     for (id, entry) in states.iter() {
@@ -150,7 +150,7 @@ impl From<Entry> for JournalLine {
     }
 }
 
-/// Every record in the order written: the last one of a log counts.
+/// Dumps every record in the order written. For each log, the last record is the one in effect.
 pub(super) fn journal(bytes: &[u8], sink: &mut Sink) -> Result<()> {
     let body = match decode_header(bytes) {
         Ok(body) => body,

@@ -57,7 +57,8 @@ pub(super) fn run(options: &Options) -> Result<()> {
     if options.directories.is_empty() {
         return block_on(scrub::run(&options.scrub, &options.reporting));
     }
-    // A mistake in the last argument should not cost the hours that the first one takes.
+    // Check all arguments first, so that a mistake in the last one does not show only after hours
+    // spent on the first.
     for path in &options.directories {
         check_is_directory(path)?;
     }

@@ -1,4 +1,4 @@
-//! What the status of a mirror adds up to (pure).
+//! Derives a mirror's lag and health from its status (pure).
 
 use ottla_client::mirror::{MirrorStatus, PartitionState, PartitionStatus};
 use ottla_metadata::mirror::MirrorState;
@@ -10,7 +10,8 @@ use crate::output::optional;
 /// A paused or stopped partition asks for the source's end every two seconds. An older answer means that the source is unreachable.
 const CONFIRMED_WITHIN_MS: u64 = 10_000;
 
-/// The lag of the unpromoted partitions among some. It is unknown if that of any of them is.
+/// The lag of a set of partitions, ignoring promoted ones. It is unknown if the lag of any of them
+/// is unknown.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Lag {
     /// The sum over the partitions.
@@ -36,7 +37,8 @@ impl Lag {
     }
 }
 
-/// Makes a lag of 0 unknown unless the source confirms it. Brokers report the distance to the last end that they have seen.
+/// Turns a lag of 0 into an unknown lag unless the source has confirmed it recently. Brokers report
+/// the distance to the last end offset that they have seen.
 pub(super) fn drop_unconfirmed_lags(mirrors: &mut [MirrorStatus]) {
     let topics = mirrors.iter_mut().flat_map(|it| &mut it.topics);
     for one in topics.flat_map(|it| &mut it.partitions) {
@@ -82,7 +84,7 @@ pub(super) fn trouble(mirror: &MirrorStatus) -> Option<String> {
     faults(mirror)
 }
 
-/// Like [`trouble`], without the differences. Those never hold up a switch.
+/// Like [`trouble`], but ignores differences, which never block a switch.
 pub(super) fn faults(mirror: &MirrorStatus) -> Option<String> {
     describe_trouble(mirror, 0)
 }

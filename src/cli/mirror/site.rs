@@ -1,4 +1,5 @@
-//! The requests about a whole cluster that travel as a mirror's: its read-only state and the export of its users.
+//! The requests about a whole cluster that are sent as mirror orders: its read-only state and the
+//! export of its users.
 
 use anyhow::{Context as _, Result, anyhow};
 use ottla_client::mirror::{Inventory, Order};
@@ -14,7 +15,8 @@ pub(crate) async fn inventory(client: &mut Client) -> Result<Inventory> {
     )
 }
 
-/// Sends an order that is about no mirror, and prints the broker's notes. Such an order can safely be repeated.
+/// Sends an order that names no mirror, and prints the broker's notes. Such an order can safely be
+/// repeated.
 pub(crate) async fn order(client: &mut Client, order: &Order) -> Result<()> {
     let answer = client.manage_mirror("", order).await;
     let receipt = answer.map_err(|error| match error {

@@ -127,7 +127,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
 }
 
 impl Options {
-    /// The mirror that the source gets. `metadata` are those of this cluster.
+    /// Builds the reverse mirror that the source will run. `metadata` describes this cluster.
     fn creation(
         &self,
         forward: &MirrorStatus,

@@ -105,7 +105,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
 }
 
 impl Verification<'_> {
-    /// Compares a partition up to where the source ended at the start, or further.
+    /// Compares a partition at least up to the end offset that the source had when the comparison
+    /// started.
     async fn compare(
         &mut self,
         client: &mut Client,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_config::security::HTTP_LISTENER;
 use ottla_config::{NodeConfig, broker_keys};
 
-/// How the names of the settings for tiered storage and backups begin.
+/// The name prefixes of the settings for tiered storage and backups.
 const OF_THE_STORE: [&str; 5] = [
     "backup.",
     "follower.fetch.last.tiered.",

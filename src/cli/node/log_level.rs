@@ -1,4 +1,5 @@
-//! `ottla node log-level`: the loggers of running nodes. Each node is asked for itself, so it needs no controller.
+//! `ottla node log-level`: the loggers of running nodes. The command asks each node directly, so it
+//! needs no controller.
 
 use std::io::{self, Write};
 
@@ -62,7 +63,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         brokers.retain(|node, _| *node == id);
     }
     let (mut loggers, mut outcome) = (Vec::new(), Ok(()));
-    // A node that is down is no reason to leave out the others.
+    // Continue with the other nodes if one is down.
     for (node, broker) in brokers {
         match on_node(&mut client.only(broker.address), node, &options).await {
             Ok(found) => loggers.extend(found),

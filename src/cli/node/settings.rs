@@ -30,9 +30,9 @@ struct Settings {
 #[derive(Debug, Serialize)]
 struct Setting {
     key: String,
-    /// Null for a secret, or what may be one.
+    /// Null for a value that is or may be a secret.
     value: Option<String>,
-    /// The flag, variable or file that won.
+    /// The flag, variable or file that supplied the effective value.
     from: String,
     /// Whether ottla acts on it.
     used: bool,

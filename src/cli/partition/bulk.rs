@@ -20,7 +20,7 @@ use crate::{confirm, replica_logs, say};
 /// The maximum number of partitions in one request.
 const PARTITIONS_MAX: usize = 1000;
 
-/// Kafka's codes of the types of elections.
+/// Kafka's codes for the types of election.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Preferred = 0,

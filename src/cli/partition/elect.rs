@@ -68,7 +68,7 @@ struct Election {
     most_complete: Option<i32>,
     /// The replica that this command has made the leader.
     elected: Option<i32>,
-    /// What the election of the replica of `--replica` loses.
+    /// The data that electing the replica named by `--replica` would lose.
     losses: Vec<String>,
     /// Why that replica was not elected.
     error: Option<String>,

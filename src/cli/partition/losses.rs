@@ -17,7 +17,8 @@ pub(super) fn most_complete(replicas: &[ReplicaLog], members: &[i32], epoch: i32
         Some((one.broker, log))
     });
     let logs: Vec<_> = logs.collect();
-    // Clients cannot see the recovery state. But only a new partition has a leader in the first epoch of an era.
+    // Clients cannot see the recovery state, so infer it: only a new partition has a leader in the
+    // first epoch of an era.
     let awaits_survivors = epoch > 0 && Era::begins_at(epoch);
     ranking::most_complete(&logs, LeaderEpoch::from_wire(epoch)?, awaits_survivors)
 }
@@ -78,7 +79,7 @@ pub(super) fn of_electing(
     losses
 }
 
-/// What `other` removes from its log in order to follow `chosen`.
+/// Describes the records that `other` would remove from its log in order to follow `chosen`.
 fn discarded(chosen: &ReplicaLog, other: &ReplicaLog, leader: Option<i32>) -> Option<String> {
     let (id, chosen_end) = (other.broker, chosen.log_end_offset?);
     let Some(end) = other.log_end_offset else {

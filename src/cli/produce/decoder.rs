@@ -20,7 +20,8 @@ const CHOICE: &str =
 const HELD_BYTES_MAX: usize = 128 << 20;
 /// As milliseconds, these numbers are in the first days of 1970. They are more likely dates such as 20261225.
 const LIKELY_DATES: std::ops::Range<i64> = 19_700_101..30_000_000;
-/// The same for a date with its minute or its second, which as milliseconds would be in 1976 or after 2600.
+/// The same for a date with a time to the minute or the second. As milliseconds, these would be in
+/// 1976 or after 2600.
 const LIKELY_DATE_TIMES: [std::ops::Range<i64>; 2] = [
     200_001_010_000..210_000_000_000,
     19_700_101_000_000..30_000_000_000_000,
@@ -35,12 +36,12 @@ pub(super) enum Format {
     Json,
 }
 
-/// What the command line says about the input.
+/// The input options from the command line.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Decoding {
-    /// `None` if the input decides.
+    /// `None` if the format is detected from the input.
     pub(super) format: Option<Format>,
-    /// Whether to warn if input that could also be values is taken for records.
+    /// Whether to warn when ambiguous input is interpreted as JSON records rather than as values.
     pub(super) warns_of_guess: bool,
     pub(super) default_key: Option<Vec<u8>>,
     pub(super) has_key_separator: bool,
@@ -50,14 +51,14 @@ pub(super) struct Decoding {
     pub(super) schemas: Option<Arc<Schemas>>,
 }
 
-/// What becomes one record.
+/// The input for one record.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Entry {
     Text(Vec<u8>),
     Record(Box<Given>),
 }
 
-/// Entries in the order of the input, and what the user should know before they are sent.
+/// Entries in input order, and the warnings to print before they are sent.
 #[derive(Debug, Default)]
 pub(super) struct Decoded {
     pub(super) entries: Vec<Entry>,
@@ -82,7 +83,7 @@ pub(super) struct Decoder {
     decoding: Decoding,
     /// `None` until the first value is complete.
     format: Option<Format>,
-    /// The lines that wait for that decision.
+    /// The lines that are held until the format is decided.
     held: Vec<Vec<u8>>,
     held_bytes: usize,
     framer: Framer,
@@ -377,7 +378,8 @@ fn sent_as_text(line: usize) -> String {
     )
 }
 
-/// The quoted names of the fields that a record does not have, if there are any.
+/// The quoted names of the object's fields that are not part of the record format, if there are
+/// any.
 fn unknown(fields: &Fields<'_>) -> Option<String> {
     let names: Vec<_> = fields.unknown().map(|name| format!("`{name}`")).collect();
     (!names.is_empty()).then(|| listed(&names))
@@ -445,7 +447,8 @@ mod tests {
         text.lines().map(|line| Entry::Text(line.into())).collect()
     }
 
-    /// Each of these became text without a key, because its first line was not exactly what `consume --json` prints.
+    /// Input must be recognized as records even if its first line is not exactly what
+    /// `consume --json` prints.
     #[test]
     fn records_are_read_in_any_layout() {
         for text in [

@@ -12,7 +12,7 @@ use ottla_wire::messages::produce::{
 };
 use ottla_wire::records::Records;
 
-/// One request and what came of it.
+/// One request and its result.
 pub(super) struct Exchange {
     pub(super) partitions: Vec<i32>,
     pub(super) outcome: Result<Vec<Answered>, ClientError>,
@@ -26,18 +26,18 @@ pub(super) struct Answered {
     pub(super) message: Option<String>,
 }
 
-/// Where a request goes and how.
+/// The destination and the parameters of a request.
 pub(super) struct Target {
     pub(super) link: Arc<Link>,
     pub(super) transactional_id: Option<String>,
     pub(super) topic: String,
     pub(super) topic_id: Uuid,
     pub(super) acks: i16,
-    /// How long the broker may hold the answer back.
+    /// How long the broker may delay its response.
     pub(super) held: Duration,
 }
 
-/// Sends batches by partition, all to their leader.
+/// Sends one batch per partition to the broker that leads all of them.
 pub(super) async fn send(target: Target, batches: Vec<(i32, Bytes)>) -> Exchange {
     let partitions: Vec<i32> = batches.iter().map(|(partition, _)| *partition).collect();
     let partition_data = batches

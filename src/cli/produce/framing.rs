@@ -1,12 +1,12 @@
 //! Finds the JSON objects in a stream of lines (pure).
 //!
-//! The objects may stand one on a line, several on a line, or each on many lines, and they may be the elements of an array. This
-//! file only finds where an object ends; `object` checks its syntax.
+//! A line may hold one object or several, an object may span many lines, and the objects may be the
+//! elements of an array. This file only finds where an object ends. `object` checks its syntax.
 
 use anyhow::{Result, bail};
 
-/// What may stand between objects: white space, commas, the separator of RFC 7464, the end-of-file mark of DOS, the byte-order mark
-/// of a file that was appended, and Unicode's line ends.
+/// The separators allowed between objects: white space, commas, the separator of RFC 7464, the DOS
+/// end-of-file mark, the byte-order mark of an appended file, and Unicode's line ends.
 const GAPS: [&str; 11] = [
     " ", "\t", "\r", "\n", ",", "\x1e", "\x1a", "\u{feff}", "\u{85}", "\u{2028}", "\u{2029}",
 ];
@@ -158,7 +158,7 @@ impl Open {
         }
     }
 
-    /// Takes bytes up to the end of the object, and returns the others.
+    /// Consumes bytes up to the end of the object, and returns the rest.
     fn take<'a>(&mut self, text: &'a [u8]) -> Result<&'a [u8]> {
         let mut count = 0;
         for &byte in text {

@@ -1,13 +1,14 @@
-//! Reads the lines of the standard input or of files, and hands them to the decoder.
+//! Reads the lines of the standard input or of files, and passes them to the decoder.
 //!
-//! - A blocking thread reads; the channel to the sender is bounded, so a slow broker slows the
-//!   reading down and memory does not grow.
-//! - What has been read is handed over as soon as more would have to be waited for: a line typed at
-//!   a terminal goes at once.
+//! - A dedicated thread does the blocking reads. The channel to the sender is bounded, so a slow
+//!   broker slows the reading down and memory does not grow.
+//! - Lines are passed on as soon as the next read would block, so a line typed at a terminal is
+//!   sent immediately.
 //! - The text after the last delimiter is a record too, unless it is empty.
-//! - Text is read as people save it: in UTF-16, with a byte-order mark, with the line ends of Windows. With a delimiter of their
-//!   own, bytes are taken as they are.
-//! - Files that may hold JSON are read twice, so that a bad line stops the command before anything is sent.
+//! - Text may be in UTF-16, and may have a byte-order mark or Windows line ends. With a custom
+//!   delimiter, the bytes are used unchanged.
+//! - Files that may hold JSON are read twice, so that a bad line stops the command before anything
+//!   is sent.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -21,12 +22,12 @@ use tokio::sync::mpsc;
 use super::decoder::{Decoded, Decoder, Decoding, Format};
 use crate::input_file::MIB_MAX;
 
-/// Lines handed over at once, at most.
+/// The maximum number of lines in one chunk.
 const CHUNK_LINES_MAX: usize = 4096;
 const CHUNK_SIZE_MAX: usize = 256 * 1024;
 const CHUNKS_AHEAD: usize = 8;
 
-/// What one line becomes.
+/// The key and the value of one line.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Line<'a> {
     pub(super) key: Option<&'a [u8]>,
@@ -57,11 +58,11 @@ pub(super) struct Parsing {
 /// A part of the input.
 pub(super) struct Chunk {
     pub(super) decoded: Decoded,
-    /// The bytes of input that it took.
+    /// The number of input bytes consumed.
     pub(super) bytes: u64,
 }
 
-/// Takes chunks, and fails when nobody wants them any more.
+/// Receives chunks, and fails once the sender has stopped.
 type Sink<'a> = dyn FnMut(Chunk) -> Result<()> + 'a;
 
 impl Parsing {
@@ -105,7 +106,8 @@ pub(super) fn read(
 ) -> mpsc::Receiver<Result<Chunk>> {
     let (chunks, receiver) = mpsc::channel(CHUNKS_AHEAD);
     let given = crate::embedded::input();
-    // Not a task: nothing waits for this thread, so a read that blocks cannot hold up the exit.
+    // Use a thread rather than a task. Nothing joins this thread, so a blocked read cannot delay
+    // the exit.
     std::thread::spawn(move || {
         let sink = &mut |chunk| {
             let sent = chunks.blocking_send(Ok(chunk));
@@ -158,7 +160,8 @@ fn lines(input: impl Read, ends: Ends, decoder: &mut Decoder, sink: &mut Sink<'_
     if ends != Ends::Line {
         return records(&mut input, ends, decoder, sink);
     }
-    // Only the bytes that have arrived are looked at: waiting for more would hold up a short line that is typed.
+    // Inspect only the bytes that have arrived, because waiting for more would delay a short typed
+    // line.
     let start = input.fill_buf()?;
     let encoding = if decoder.may_be_json() {
         encoding_of_json(start)?
@@ -169,7 +172,7 @@ fn lines(input: impl Read, ends: Ends, decoder: &mut Decoder, sink: &mut Sink<'_
     if encoding.is_none() && !may_have_mark {
         return records(&mut input, ends, decoder, sink);
     }
-    // Unless the input is UTF-16, this passes bytes on.
+    // Unless the input is UTF-16, this passes the bytes through.
     let text = DecodeReaderBytesBuilder::new()
         .encoding(encoding)
         .utf8_passthru(true)
@@ -240,7 +243,7 @@ fn records<R: Read>(
             is_first = false;
             decoder.line(line)?;
         }
-        // Inside a JSON value more is on its way, and it may turn out to be broken.
+        // Inside a JSON value, wait for the rest of it, which may turn out to be invalid.
         let would_wait = input.buffer().is_empty() && !decoder.is_inside_value();
         let count = decoder.entry_count();
         if count > 0 && (would_wait || count >= CHUNK_LINES_MAX || size >= CHUNK_SIZE_MAX) {
@@ -299,7 +302,8 @@ mod tests {
         assert_eq!(parsing.line(b"::v"), line(None, Some("v")));
     }
 
-    /// A file of PowerShell became one record of each line's halves.
+    /// Read as bytes, a UTF-16 file from PowerShell would be split into records in the middle of
+    /// its line ends.
     #[test]
     fn utf16_without_a_mark_is_told_and_not_guessed() {
         for bytes in [u16::to_le_bytes, u16::to_be_bytes] {

@@ -12,7 +12,7 @@ use ottla_storage::time::WallMillis;
 use super::object::Raw;
 use crate::value::absolute_moment_ms;
 
-/// Fields in which consumers say where a record came from.
+/// The fields in which consumers print a record's origin.
 const ORIGIN: [&str; 7] = [
     "topic",
     "partition",
@@ -60,7 +60,7 @@ pub(super) enum Likeness {
     Consumed,
     /// It has only the fields of a record.
     Written,
-    /// It has a key and a value, and fields that a record does not have.
+    /// It has a key and a value, but also fields that are not part of the record format.
     Ambiguous,
     /// It is an application's own data.
     Data,
@@ -93,7 +93,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// The names that mean nothing in a record.
+    /// The field names that are not part of the record format.
     pub(super) fn unknown(&self) -> impl Iterator<Item = &str> {
         let names = self.0.iter().map(|(name, _)| name.as_str());
         let known: [&[&str]; 5] = [&DECODED, &ORIGIN, &KEY, &VALUE, &OTHERS];
@@ -135,8 +135,9 @@ impl<'a> Fields<'a> {
         all.find(|(name, _)| is_wanted(name)).map(|(_, raw)| *raw)
     }
 
-    /// The JSON that a schema encodes as the `key` or the `value`, unless that is the content of the field. A consumer prints a
-    /// JSON document as a string, while a person who writes a string means a string.
+    /// Returns the JSON to encode for the `key` or the `value`, or `None` if the field's content is
+    /// that JSON. A consumer prints a JSON document as a string, whereas a hand-written string
+    /// means a string.
     pub(super) fn json_to_encode(&self, side: &str) -> Option<&'a [u8]> {
         let written = || {
             self.get(&[side])

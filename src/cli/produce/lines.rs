@@ -21,16 +21,18 @@ pub(super) struct Lines {
     pub(super) progress: Progress,
     pub(super) unencoded: Unencoded,
     pub(super) placement: Placement,
-    /// Why the input ended early. The records that were read before are still sent, so that the user can tell where to go on.
+    /// Why reading stopped early. The records read before that are still sent, so that the user can
+    /// tell where to resume.
     pub(super) failure: Option<anyhow::Error>,
 }
 
-/// What becomes of the partition that a JSON record names.
+/// How to treat the partition that a JSON record names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Placement {
     /// The record goes to that partition.
     Kept,
-    /// The partitioner chooses, and the first record that it moves causes a warning.
+    /// The partitioner chooses. The first record that goes to another partition than the one it
+    /// names causes a warning.
     Watched,
     /// The user has said how to choose partitions, or has been warned.
     Chosen,
@@ -91,7 +93,7 @@ impl Source for Lines {
         self.progress.acknowledged(records);
     }
 
-    /// The other records go on; the summary has the reason.
+    /// Continues with the other records. The summary reports the reason.
     fn refused(&mut self, _reason: &str) -> Result<()> {
         Ok(())
     }

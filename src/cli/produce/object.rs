@@ -52,7 +52,7 @@ impl<'a> Raw<'a> {
     /// The names and values of an object in their order, or `None` for another kind of value.
     pub fn members(self) -> Option<impl Iterator<Item = (String, Self)>> {
         let mut parts = split(self.0.strip_prefix('{')?);
-        // A name that cannot be decoded is no name that we know, so its raw text will do.
+        // A name that cannot be decoded is not a known name, so its raw text is good enough.
         let name = |raw: Self| raw.text().unwrap_or_else(|_| raw.0.to_owned());
         Some(std::iter::from_fn(move || {
             Some((name(parts.next()?), parts.next()?))

@@ -1,10 +1,10 @@
-//! Which partition a record goes to.
+//! Chooses the partition of each record.
 //!
-//! - A keyed record goes where the Java client would send it: `murmur2(key) mod partitions`, so a
-//!   topic written by both keeps every key in one partition.
-//! - A record without a key stays on one partition until its batch is full (KIP-480): few large
-//!   batches beat many small ones.
-//! - The choice depends on the key, the partition count and the given randomness alone.
+//! - A keyed record goes where the Java client would send it, to `murmur2(key) mod partitions`. A
+//!   topic that both clients write therefore keeps every key in one partition.
+//! - Records without a key go to one partition until its batch is full (KIP-480), because a few
+//!   large batches are more efficient than many small ones.
+//! - The choice depends only on the key, the partition count and the random numbers passed in.
 
 /// How partitions are chosen when the user names none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -27,7 +27,7 @@ pub(crate) struct Chooser {
 }
 
 impl Chooser {
-    /// `partition_count` is at least one: a topic without partitions does not exist.
+    /// `partition_count` must be at least one, because every topic has a partition.
     pub(crate) fn new(partitioner: Partitioner, partition_count: u32) -> Self {
         assert!(partition_count > 0, "a topic has a partition");
         Self {
@@ -37,7 +37,8 @@ impl Chooser {
         }
     }
 
-    /// The partition of the next record. `random` is drawn by the caller, so this stays a function.
+    /// Returns the partition of the next record. The caller supplies `random`, so that this method
+    /// is deterministic.
     pub(crate) fn choose(&mut self, key: Option<&[u8]>, random: u32) -> u32 {
         match (self.partitioner, key) {
             (Partitioner::Murmur2, Some(key)) => partition_of_key(key, self.partition_count),
@@ -48,16 +49,19 @@ impl Chooser {
         }
     }
 
-    /// The sticky partition's batch is full: the next record without a key moves on.
+    /// Called when a batch is full. If it was the sticky partition's, records without a key move to
+    /// another partition.
     pub(crate) fn batch_filled(&mut self, partition: u32, random: u32) {
         if self.sticky == Some(partition) && self.partition_count > 1 {
-            // Never the same one again: with few partitions that would leave some idle for long.
+            // Never choose the same partition again. With few partitions, that would leave some
+            // idle for a long time.
             let step = 1 + random % (self.partition_count - 1);
             self.sticky = Some((partition + step) % self.partition_count);
         }
     }
 
-    /// The topic has grown; keys move as they do with the Java client.
+    /// Called when the topic has gained partitions. Keys then map to other partitions, as with the
+    /// Java client.
     pub(crate) fn grow(&mut self, partition_count: u32) {
         self.partition_count = self.partition_count.max(partition_count);
     }

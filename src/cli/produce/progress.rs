@@ -1,4 +1,4 @@
-//! How far a long run is, on a terminal only.
+//! Shows the progress of a long run, on a terminal only.
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,8 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Hidden unless somebody watches, and while that somebody types the input.
+    /// The progress line is hidden if the standard error is not a terminal, or if the user is
+    /// typing the input.
     pub(super) fn of(files: &[PathBuf]) -> Self {
         let stdin = files.is_empty() || files.iter().any(|file| file == Path::new("-"));
         let is_typed = stdin && std::io::stdin().is_terminal();

@@ -1,10 +1,10 @@
-//! The records of one partition on their way to its leader.
+//! Queues the records of one partition for its leader.
 //!
-//! - One batch is on the wire at a time and a batch goes only after the one before it was answered:
-//!   retries keep the order, and sequences have no gaps.
-//! - A batch that was sent once is sent again as the same bytes, sequence included, so that the
-//!   broker recognises what it has already.
-//! - The next sequence moves on only when the broker has taken a batch.
+//! - Only one batch is in flight at a time. Retries therefore keep the order, and sequence numbers
+//!   have no gaps.
+//! - A retried batch is sent as the same bytes, including its sequence number, so that the broker
+//!   recognises a duplicate.
+//! - The next sequence number advances only when the broker has accepted a batch.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub(crate) struct Shape {
     pub(crate) codec: Compression,
 }
 
-/// What an idempotent producer's batches say of it.
+/// The producer fields in the batches of an idempotent producer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Identity {
     pub(super) id: ProducerId,
@@ -46,12 +46,12 @@ pub(super) struct Queue {
     shape: Shape,
     open: Option<Batch>,
     closed: VecDeque<Batch>,
-    /// The batch on the wire.
+    /// The batch in flight.
     sent: Option<Batch>,
     next_sequence: Sequence,
     /// Uncompressed bytes of all batches above.
     buffered: usize,
-    /// Not before this time: the last try failed.
+    /// The earliest time for the next attempt, if the last one failed.
     retry_at: Option<MonoMillis>,
 }
 
@@ -112,7 +112,8 @@ impl Queue {
         self.open.is_none() && self.closed.is_empty() && self.sent.is_none()
     }
 
-    /// When a batch may go: `None` while there is nothing to send or one is on the wire.
+    /// When the next batch may be sent. `None` if there is nothing to send, or if a batch is in
+    /// flight.
     pub(super) fn ready_at(&self, is_flushing: bool) -> Option<MonoMillis> {
         if self.sent.is_some() {
             return None;
@@ -130,7 +131,8 @@ impl Queue {
         Some(self.retry_at.map_or(first, |retry_at| retry_at.max(first)))
     }
 
-    /// The bytes of the next batch, which is on the wire from now on. `None` if there is none.
+    /// Returns the bytes of the next batch, and marks it as in flight. Returns `None` if no batch
+    /// can be sent.
     pub(super) fn take(&mut self, producer: Option<Identity>) -> Result<Option<Bytes>, BuildError> {
         if self.sent.is_some() {
             return Ok(None);
@@ -175,7 +177,7 @@ impl Queue {
         Ok(Bytes::from(builder.build()?))
     }
 
-    /// The broker has the batch. Returns how many records that are.
+    /// Called when the broker has accepted the batch in flight. Returns its number of records.
     pub(super) fn acknowledged(&mut self) -> Option<usize> {
         let records = self.settled()?;
         let count = u32::try_from(records).unwrap_or(u32::MAX);
@@ -183,7 +185,8 @@ impl Queue {
         Some(records)
     }
 
-    /// The broker does not want the batch, now or ever; nothing of it is in the log.
+    /// Called when the broker has permanently rejected the batch in flight. None of its records is
+    /// in the log.
     pub(super) fn refused(&mut self) -> Option<usize> {
         self.settled()
     }
@@ -195,7 +198,8 @@ impl Queue {
         Some(batch.builder.record_count())
     }
 
-    /// To be sent again, unchanged, at `retry_at`. Returns since when the batch waits.
+    /// Schedules the batch in flight to be resent unchanged at `retry_at`. Returns the time at
+    /// which the batch was opened.
     pub(super) fn retry(&mut self, retry_at: MonoMillis) -> Option<MonoMillis> {
         let batch = self.sent.take()?;
         let opened_at = batch.opened_at;
@@ -204,7 +208,8 @@ impl Queue {
         Some(opened_at)
     }
 
-    /// To be sent again as two, because one is too large. False if it is a single record.
+    /// Splits the batch in flight in two, because it is too large. Returns false if it has only one
+    /// record.
     pub(super) fn split(&mut self) -> bool {
         let Some(batch) = self.sent.take_if(|batch| batch.builder.record_count() > 1) else {
             return false;

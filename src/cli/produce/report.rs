@@ -1,4 +1,4 @@
-//! What became of the records: the report of `ottla produce`.
+//! The report of `ottla produce`: how many records were acknowledged or rejected.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -12,12 +12,12 @@ pub(crate) struct Summary {
     topic: String,
     /// Records read from the input.
     records: usize,
-    /// With `acks=0`: handed to the network.
+    /// With `acks=0`, a record counts as acknowledged once it is written to the connection.
     acknowledged: usize,
     partitions: Vec<PartitionSummary>,
     #[serde(skip)]
     by_partition: BTreeMap<i32, PartitionSummary>,
-    /// Why records were refused, the first reason.
+    /// The reason for the first rejection.
     refusal: Option<String>,
 }
 
@@ -25,7 +25,7 @@ pub(crate) struct Summary {
 struct PartitionSummary {
     partition: i32,
     records: usize,
-    /// None where the broker names no offsets: with `acks=0`, and for what it had already.
+    /// `None` if the broker reported no offsets, which happens with `acks=0` and for duplicates.
     first_offset: Option<i64>,
     last_offset: Option<i64>,
 }
@@ -89,7 +89,7 @@ impl Summary {
         self.records
     }
 
-    /// The report as it is printed.
+    /// Prepares the report for printing.
     pub(super) fn finish(mut self) -> Self {
         self.partitions = self.by_partition.values().cloned().collect();
         self

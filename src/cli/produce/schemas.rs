@@ -13,7 +13,7 @@ use crate::registry::{Location, Registry, UNEXPECTED, Version};
 use crate::{Connect, embedded, say};
 
 const HEADING: &str = "Encoding by schema";
-/// The tree of a JSON text takes many times its size.
+/// The size limit for a JSON text, whose parsed tree needs many times as much memory.
 const JSON_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, clap::Args)]
@@ -197,7 +197,8 @@ impl Schemas {
         self.encode(given, None, doubt).map(Some)
     }
 
-    /// Whether a line that is no value by itself may be a comment, or start a longer object or an array of values.
+    /// Whether a line that is not a value by itself may be a comment, or the start of a longer
+    /// object or of an array of values.
     pub(super) fn may_start_values(&self, line: &[u8]) -> bool {
         let [_, Some(encoder)] = &self.encoders else {
             return false;
@@ -211,7 +212,7 @@ impl Schemas {
         }
     }
 
-    /// Whether keys, and whether values, are encoded.
+    /// Whether keys and values, respectively, are encoded.
     pub(super) fn sides(&self) -> [bool; 2] {
         self.encoders.each_ref().map(Option::is_some)
     }

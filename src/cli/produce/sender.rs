@@ -1,10 +1,10 @@
-//! Sends records: reads input, fills batches, keeps every leader busy, tries again.
+//! The producer's main loop: reads input, fills batches, sends them to every leader, and retries.
 //!
-//! - Each partition's batches are answered one after another (see `queue`); partitions go side by
-//!   side, all that a broker leads in one request.
-//! - Input is read only while less than [`Source::BUFFERED_SIZE_MAX`] waits.
-//! - What fails for a moment is tried again until the delivery timeout. What fails for good ends the
-//!   run, unless it concerns the one batch alone.
+//! - Each partition has one batch in flight at a time (see `queue`). Partitions are sent in
+//!   parallel, and those with the same leader share a request.
+//! - Input is read only while less than [`Source::BUFFERED_SIZE_MAX`] is buffered.
+//! - A transient failure is retried until the delivery timeout. A permanent failure stops the run,
+//!   unless it affects only one batch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,27 +28,29 @@ use super::start::{find_topic, init_producer};
 use super::transaction::{Terms, Transaction, check_fenced};
 use crate::stops::Stops;
 
-/// Batches of one request, together.
+/// The total size of batches at which a request is full.
 const REQUEST_SIZE_MAX: usize = 4 * 1024 * 1024;
-/// Ctrl-C ends a whole pipeline, and the end of the input can arrive before the signal. A commit waits this long for it.
+/// How long a commit waits for a possible signal. Ctrl-C stops a whole pipeline, so the end of the
+/// input can arrive before the signal does.
 const SIGNAL_WITHIN: Duration = Duration::from_millis(100);
 
-/// Where records come from, and who hears what became of them.
+/// Supplies the records to send, and receives their outcomes.
 pub(crate) trait Source {
     type Chunk;
     /// Uncompressed bytes that may wait in memory.
     const BUFFERED_SIZE_MAX: usize;
 
-    /// Waits for more records; `None` at the end. Must lose nothing when it is cancelled.
+    /// Waits for more records, and returns `None` at the end. Must not lose records when it is
+    /// cancelled.
     async fn next(&mut self) -> Option<Self::Chunk>;
 
     /// Pushes a chunk's records.
     fn feed(&mut self, chunk: Self::Chunk, sender: &mut Sender) -> Result<()>;
 
-    /// The broker has a partition's oldest outstanding records.
+    /// Called when the broker has acknowledged a partition's oldest outstanding records.
     fn acknowledged(&mut self, partition: i32, records: usize);
 
-    /// The broker will never take a batch. An error ends the run.
+    /// Called when the broker has permanently rejected a batch. Returning an error stops the run.
     fn refused(&mut self, reason: &str) -> Result<()>;
 }
 
@@ -56,7 +58,7 @@ pub(crate) trait Source {
 #[derive(Clone, Debug)]
 pub(crate) struct Sending {
     pub(crate) topic: String,
-    /// The creation of the topic is not reported.
+    /// Whether to suppress the message that the topic was created.
     pub(crate) is_quiet: bool,
     pub(crate) acks: i16,
     pub(crate) is_idempotent: bool,
@@ -65,7 +67,7 @@ pub(crate) struct Sending {
     pub(crate) partitioner: Partitioner,
     pub(crate) shape: Shape,
     pub(crate) delivery_timeout: Duration,
-    /// All records are one transaction, which any failure aborts.
+    /// If set, all records are sent in one transaction, which any failure aborts.
     pub(crate) transaction: Option<Terms>,
 }
 
@@ -128,8 +130,8 @@ impl Sender {
         })
     }
 
-    /// Sends all input, then waits for every answer. The summary counts what was acknowledged, also
-    /// when this ends in an error.
+    /// Sends all input, then waits for every response. The summary counts the acknowledged records
+    /// even if this returns an error.
     pub(crate) async fn run<S: Source>(&mut self, source: &mut S) -> Result<()> {
         let mut stops = if self.transaction.is_some() {
             Stops::listen()
@@ -161,7 +163,7 @@ impl Sender {
                     None => has_input = false,
                 },
                 Some(done) = self.in_flight.join_next(), if !self.in_flight.is_empty() => {
-                    // A panic in a task is ours: it goes on here.
+                    // A panic in a task is a bug in this program, so propagate it.
                     let exchange = done
                         .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
                     self.settle(exchange, source)?;
@@ -171,14 +173,16 @@ impl Sender {
                     if !has_input || self.transaction.is_some() {
                         bail!("interrupted");
                     }
-                    // What was read is still sent; a second Ctrl-C ends that too.
+                    // Stop reading, but still send the records that were read. A second Ctrl-C
+                    // aborts that too.
                     has_input = false;
                 }
             }
         }
     }
 
-    /// Commits the transaction after a run that went well, and aborts it after any other. `None` if there is none.
+    /// Commits the transaction after a successful run, and aborts it otherwise. Returns `None` if
+    /// there is no transaction.
     pub(super) async fn end_transaction(&mut self, run: &Result<()>) -> Option<Result<()>> {
         Some(
             self.transaction
@@ -246,7 +250,7 @@ impl Sender {
         ready.min()
     }
 
-    /// Asks for metadata when a broker said that ours is old.
+    /// Refreshes the metadata if they are marked as stale.
     async fn refresh(&mut self) -> Result<()> {
         if !self.is_metadata_stale {
             return Ok(());
@@ -264,13 +268,13 @@ impl Sender {
                 }
                 Ok(())
             }
-            // The queues hold the deadline; the next refresh is a retry away.
+            // The queues enforce the delivery timeout, and the next retry triggers another refresh.
             Err(error) if error.is_transient() => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Sends what is ready, one request after another until nothing is.
+    /// Sends all batches that are ready, in as many requests as needed.
     fn dispatch(&mut self, is_flushing: bool) -> Result<()> {
         let now = clock::mono();
         let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
@@ -327,7 +331,7 @@ impl Sender {
         topic.partitions.get(&partition)?.leader
     }
 
-    /// Puts a batch that could not even be sent back for a later try.
+    /// Schedules a retry for a batch that could not be sent at all.
     fn postpone(
         &mut self,
         partition: i32,
@@ -419,7 +423,8 @@ impl Sender {
             None => format!("{} ({})", answer.code.message(), answer.code.name()),
         };
         match answer.code {
-            // A duplicate: an earlier try reached the log; only its answer was lost.
+            // A duplicate means that an earlier attempt reached the log, and only its response was
+            // lost.
             ErrorCode::None | ErrorCode::DuplicateSequenceNumber => {
                 let has_offset = answer.code == ErrorCode::None && answer.base_offset >= 0;
                 if let Some(records) = queue.acknowledged() {
@@ -459,7 +464,7 @@ impl Sender {
     }
 }
 
-/// Forever without a deadline.
+/// Never completes if there is no deadline.
 async fn sleep_until(deadline: Option<MonoMillis>) {
     match deadline {
         Some(deadline) => tokio::time::sleep(deadline.since(clock::mono())).await,

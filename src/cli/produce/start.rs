@@ -1,4 +1,5 @@
-//! What a producer asks for before its first record: the topic, and who it is.
+//! The requests that a producer makes before its first record: the topic's metadata and a producer
+//! id.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crate::say;
 /// A topic that the broker is about to create appears within this time.
 const CREATION_WAIT: Duration = Duration::from_secs(5);
 
-/// Looks the topic up. If it does not exist, the broker may create it, and the user is told.
+/// Looks up the topic. If it does not exist, the broker may create it, and this reports that to the
+/// user.
 pub(super) async fn find_topic(
     client: &mut Client,
     name: &String,
@@ -55,7 +57,7 @@ pub(super) async fn find_topic(
     }
 }
 
-/// Asks for the identity under which the broker recognises repeated batches.
+/// Requests the producer id and epoch with which the broker recognises duplicate batches.
 pub(super) async fn init_producer(
     client: &mut Client,
     patience: Duration,
@@ -68,7 +70,7 @@ pub(super) async fn init_producer(
     };
     loop {
         let answer = match client.call_any(&request).await {
-            // It named the topic a moment ago: it will be back.
+            // The cluster has just returned the topic's metadata, so it is likely to be back soon.
             Err(error) if error.is_transient() && clock::mono() < deadline => {
                 tokio::time::sleep(RETRY_BACKOFF).await;
                 continue;

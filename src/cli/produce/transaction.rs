@@ -16,7 +16,7 @@ use ottla_wire::messages::init_producer_id::InitProducerIdRequest;
 const UNKNOWN: &str =
     "it is not known whether the transaction was committed; check with `ottla txn describe`";
 
-/// What the user asks of it.
+/// The transaction options from the command line.
 #[derive(Clone, Debug)]
 pub(crate) struct Terms {
     pub(crate) id: String,
@@ -27,12 +27,13 @@ pub(crate) struct Terms {
 pub(super) struct Transaction {
     pub(super) id: String,
     pub(super) producer: (ProducerId, ProducerEpoch),
-    /// The partitions that the coordinator knows of.
+    /// The partitions that have been added to the transaction.
     added: BTreeSet<i32>,
 }
 
 impl Transaction {
-    /// Takes the transactional id over, which aborts what an earlier producer has left open.
+    /// Acquires the transactional id, which aborts any transaction that an earlier producer left
+    /// open.
     pub(super) async fn begin(client: &mut Client, Terms { id, timeout }: Terms) -> Result<Self> {
         let request = InitProducerIdRequest {
             transactional_id: Some(id.as_str().into()),
@@ -57,7 +58,7 @@ impl Transaction {
         })
     }
 
-    /// Tells the coordinator of those partitions that are new.
+    /// Adds the partitions that are not yet part of the transaction.
     pub(super) async fn add(
         &mut self,
         client: &mut Client,
@@ -89,7 +90,7 @@ impl Transaction {
         Ok(answer.check(code)?)
     }
 
-    /// Commits or aborts. Without records there is nothing to end.
+    /// Commits or aborts the transaction. Does nothing if it has no records.
     pub(super) async fn end(&self, client: &mut Client, is_commit: bool) -> Result<()> {
         if self.added.is_empty() {
             return Ok(());
@@ -103,7 +104,7 @@ impl Transaction {
         let answer = client.call_coordinator(&self.id, &request).await;
         let answer = answer.context(UNKNOWN)?;
         let code = answer.decode()?.error_code;
-        // The first try may have succeeded.
+        // If the request was retried, the first attempt may have succeeded.
         let outcome = if answer.is_repeat() {
             UNKNOWN
         } else {
@@ -114,7 +115,7 @@ impl Transaction {
     }
 }
 
-/// An error that says why, if the code says that this producer's epoch is over.
+/// Fails with an explanation if the code means that this producer was fenced.
 pub(super) fn check_fenced(code: ErrorCode) -> Result<()> {
     match code {
         ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => Err(anyhow!(

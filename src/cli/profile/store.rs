@@ -102,7 +102,7 @@ impl Store {
 
     pub(crate) fn current(&self) -> Result<Option<String>> {
         let path = self.directory.join(CURRENT);
-        // This is also false for a service that may not enter its home directory.
+        // `exists` is also false for a service that may not enter its home directory.
         if !path.exists() {
             return Ok(None);
         }
@@ -173,7 +173,7 @@ impl Profile {
         addresses(self.get("bootstrap")?).ok()
     }
 
-    /// A relative path starts at the directory of the profiles.
+    /// A relative path is resolved against the directory of the profiles.
     pub(crate) fn path(&self, key: &str) -> Option<PathBuf> {
         Some(self.directory.join(expand_home(Path::new(self.get(key)?))))
     }

@@ -1,7 +1,7 @@
 //! The text of a profile: lines of `key = value`, where a key is the name of a flag.
 //!
-//! - A line is either understood or refused with its number. A backslash has no special meaning.
-//! - No error repeats a line that is not understood, because it may hold a password.
+//! - An invalid line is rejected with its line number. A backslash has no special meaning.
+//! - Errors never quote an invalid line, because it may hold a password.
 
 use std::collections::BTreeMap;
 
@@ -57,7 +57,7 @@ pub(super) fn is_path(key: &str) -> bool {
     .contains(&key)
 }
 
-/// The key that `name` spells.
+/// Returns the canonical key for `name`.
 pub(super) fn key(name: &str) -> Result<&'static str> {
     let name = name.trim().trim_start_matches('-').to_lowercase();
     let name = name.replace(['_', '.'], "-");
@@ -106,7 +106,7 @@ fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().flat_map(|line| line.split('\r'))
 }
 
-/// The key of a line and the text behind it, or `None` for a blank line or a comment.
+/// Returns the key of a line and the text after it, or `None` for a blank line or a comment.
 fn split(line: &str) -> Result<Option<(&'static str, &str)>> {
     // Joined files have byte-order marks in the middle, and old editors end a file with Ctrl-Z.
     let line = line.trim_matches(|c: char| c.is_whitespace() || ['\u{feff}', '\x1a'].contains(&c));
@@ -119,7 +119,7 @@ fn split(line: &str) -> Result<Option<(&'static str, &str)>> {
     Ok(Some((key(name)?, rest)))
 }
 
-/// The value without its quotes and without a comment behind it.
+/// Returns the value without its quotes and without a trailing comment.
 fn unquoted(text: &str) -> Result<&str> {
     let mut quotes = QUOTES.into_iter();
     let quoted = quotes.find_map(|(open, close)| Some((text.trim().strip_prefix(open)?, close)));

@@ -1,6 +1,7 @@
-//! `ottla queue create`: makes whatever a queue lacks, so it can be repeated after an interruption.
+//! `ottla queue create`: creates only the missing parts of a queue, so it can be repeated after an
+//! interruption.
 //!
-//! The cluster validates all topics and settings before the command changes the first of them.
+//! The cluster validates all topics and settings before the command changes any of them.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -28,7 +29,7 @@ const RETRY_DELAY_MAX: &str = "share.retry.delay.max.ms";
 const PREFIX_SETTING: &str = "errors.deadletterqueue.topic.name.prefix";
 const DEFAULT_PREFIX: &str = "dlq.";
 pub(crate) const SIZE_SETTING: &str = "max.message.bytes";
-/// A dead letter is larger than its job by its headers.
+/// The allowance for the headers that make a dead letter larger than its job.
 pub(crate) const LETTER_OVERHEAD: i32 = 1024;
 /// Fourteen days.
 const LETTER_RETENTION_MS: &str = "1209600000";
@@ -169,7 +170,8 @@ impl Plan {
         }
         let mut settings =
             changed_settings(options, &dead_letter_topic.name, &current, retry_delay_max);
-        // Somebody has chosen these on purpose, and no flag asks to change them.
+        // Keep these settings, because a user has set them on purpose and no flag asks to change
+        // them.
         for chosen in current.iter().filter(|_| existing.is_some()) {
             if [OFFSET_RESET, COPIES_RECORD].contains(&chosen.key.as_str())
                 && settings.remove(chosen.key.as_str()).is_some()
@@ -250,7 +252,8 @@ impl Plan {
         configs::alter(client, &[change], validate_only, "queue").await
     }
 
-    /// The size limit under which the letter of the largest job fits. New topics do not exist yet during the validation.
+    /// The size limit that fits the dead letter of the largest job. New topics are skipped during
+    /// validation, because they do not exist yet.
     async fn letter_size(
         &self,
         client: &mut Client,

@@ -1,6 +1,7 @@
-//! `ottla queue delete`: removes what `ottla queue create` has made.
+//! `ottla queue delete`: removes the resources that `ottla queue create` has created.
 //!
-//! The group goes first, because its coordinator refuses while the queue has workers.
+//! The group is deleted first, because its coordinator rejects the deletion while the queue has
+//! workers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};

@@ -61,7 +61,7 @@ pub(super) async fn add(
 ) -> Result<()> {
     let mut client = reporting.connect.client()?;
     let (quorum, described) = describe(&mut client).await?;
-    // A node that is alone has no listener to put into the request.
+    // Check this here, because a single node has no listener to put into the request.
     if quorum.voters().contains(&node) {
         bail!(OrderError::AlreadyVoter(node_id(node)));
     }
@@ -164,7 +164,8 @@ fn directory_of(quorum: &DescribeQuorumResponse<'_>, node: i32) -> Result<Uuid, 
         .ok_or_else(|| OrderError::NotAMember(node_id(node)))
 }
 
-/// A leader that has just taken over describes the quorum only after a majority has answered it, so this waits for that.
+/// Prints the quorum after a change. A newly elected leader describes the quorum only after a
+/// majority has responded to it, so this retries until then.
 async fn report(client: &mut Client, reporting: &Reporting) -> Result<()> {
     let deadline = Instant::now() + client.timeout();
     let (quorum, _) = loop {

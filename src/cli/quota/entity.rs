@@ -1,4 +1,5 @@
-//! Whom a quota is for, as people write it: `user:alice`, `default-client-id`. They are words because `--user` is the login.
+//! Parses the entity that a quota applies to, such as `user:alice` or `default-client-id`. Entities
+//! are positional arguments, because `--user` is the login.
 
 use std::fmt;
 use std::str::FromStr;
@@ -62,7 +63,7 @@ pub(super) fn of_parts(parts: &[Part]) -> Result<QuotaEntity> {
     Ok(entity)
 }
 
-/// An entity in the words that name it, with a comma between them.
+/// Formats an entity as the arguments that name it, separated by commas.
 pub(crate) struct Words<'a>(pub(crate) &'a QuotaEntity);
 
 impl fmt::Display for Words<'_> {

@@ -33,12 +33,12 @@ pub(super) struct Quotas {
 
 #[derive(Debug, Serialize)]
 pub(super) struct Quota {
-    /// The name of each entity type; none is the default.
+    /// The name for each entity type. `None` means the default entity.
     entity: BTreeMap<&'static str, Option<String>>,
     #[serde(skip)]
     words: String,
     pub(super) key: String,
-    /// None once it is removed.
+    /// `None` if the quota was removed.
     value: Option<f64>,
 }
 

@@ -1,4 +1,4 @@
-//! `ottla reassign apply`: begins what a plan says, all of it or nothing.
+//! `ottla reassign apply`: starts the moves of a plan, either all of them or none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -50,7 +50,7 @@ pub(crate) struct Moving {
     pub(crate) force: bool,
 }
 
-/// Kafka's code and the reason, by partition.
+/// Kafka's error code and the reason for each rejected partition.
 pub(super) type Refusals = BTreeMap<Name, (ErrorCode, String)>;
 
 pub(super) async fn run(options: Options) -> Result<()> {
@@ -119,7 +119,8 @@ impl Moving {
         refusals.collect_tree()
     }
 
-    /// Begins moves that were checked. The throttle comes first, so that nothing is copied without it.
+    /// Starts moves that have been checked. The throttle is set first, so that nothing is copied
+    /// unthrottled.
     pub(super) async fn begin(
         &self,
         client: &mut Client,
@@ -127,7 +128,8 @@ impl Moving {
         targets: &[Target],
     ) -> Result<Refusals> {
         let is_throttled = self.set_throttle(client, layout, targets).await?;
-        // Before the replicas are given out, so that new ones are made in the right place.
+        // Choose the directories before assigning the replicas, so that new replicas are created in
+        // the right place.
         let chosen = targets
             .iter()
             .flat_map(|one| one.directories().map(|(id, path)| (one.name(), id, path)));
@@ -181,12 +183,13 @@ impl Moving {
         Ok(true)
     }
 
-    /// Waits for moves that were begun, if that is wanted, and has their preferred replicas lead.
+    /// Waits for the started moves if `--wait` is given, and then elects their preferred leaders.
     pub(super) async fn finish(&self, client: &mut Client, targets: &[Target]) -> Result<()> {
         let names: BTreeSet<_> = targets.iter().map(Target::name).collect_tree();
         if self.wait {
             let outcomes = wait(client, targets, &names).await;
-            // The brokers' rates may be somebody else's if nothing of this plan is throttled.
+            // If no partition of this plan is throttled, the brokers' rates may have been set for
+            // something else.
             if self.throttle.is_some() || is_any_throttled(client, &names).await? {
                 release(client, Finished::Partitions(&names)).await?;
             }
@@ -199,12 +202,12 @@ impl Moving {
                 );
             }
         }
-        // Of those that still move the controller sees to it later.
+        // For partitions that are still moving, the controller does this later.
         moves::prefer_leaders(client, &Vec::from_iter(names)).await
     }
 }
 
-/// Returns when none of these partitions moves any more. A cluster that does not answer for a moment is asked again.
+/// Waits until none of these partitions is moving. Retries if the cluster does not respond.
 async fn wait(client: &mut Client, targets: &[Target], names: &BTreeSet<Name>) -> Outcomes {
     let mut last = String::new();
     loop {

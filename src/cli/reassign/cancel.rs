@@ -1,4 +1,4 @@
-//! `ottla reassign cancel`: takes moves back.
+//! `ottla reassign cancel`: cancels moves in progress.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -46,7 +46,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             .as_ref()
             .is_none_or(|planned| planned.contains(name))
     };
-    // A replica stays where it is if it is asked to move there.
+    // To cancel a move between directories, ask for the directory that the replica is already in.
     let local = directories::ongoing(&layout.dirs);
     let local = local.iter().map(|one| {
         (
@@ -74,7 +74,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
                 .get(id)
                 .is_some_and(|broker| broker.is_decommissioned)
         };
-        // The controller would begin it again at once.
+        // The controller would immediately restart a move off a broker that is being
+        // decommissioned.
         match now
             .settled()
             .into_iter()

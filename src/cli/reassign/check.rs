@@ -1,5 +1,5 @@
-//! What stands against a plan. The controller judges each partition by itself, as Kafka's does, so a plan is checked whole
-//! here before any of it begins.
+//! Finds the obstacles to a plan. The controller validates each partition separately, as Kafka's
+//! does, so this module checks the whole plan before any move starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +47,7 @@ pub(super) enum Obstacle {
 }
 
 impl Obstacle {
-    /// Whether the cluster would take the move all the same.
+    /// Whether the cluster would accept the move despite this obstacle.
     pub(super) const fn can_be_forced(&self) -> bool {
         matches!(
             self,
@@ -108,7 +108,7 @@ pub(super) fn obstacles(layout: &Layout, targets: &[Target]) -> BTreeMap<Name, O
         .collect_tree()
 }
 
-/// The brokers that have nothing of the partition yet.
+/// The brokers that do not have a replica of the partition yet.
 fn added<'a>(now: &'a Located, target: &'a Target) -> impl Iterator<Item = i32> + 'a {
     let all = now
         .ongoing
@@ -121,7 +121,7 @@ fn added<'a>(now: &'a Located, target: &'a Target) -> impl Iterator<Item = i32> 
         .filter(|id| !all.contains(id))
 }
 
-/// Where a copy of the partition is begun.
+/// The brokers and directories that would receive a new copy of the partition.
 fn filled<'a>(layout: &Layout, now: &Located, target: &'a Target) -> Vec<Disk<'a>> {
     let name = target.name();
     let has_it = |dir: &LogDir| dir.logs.contains_key(&name) || dir.futures.contains_key(&name);
@@ -177,7 +177,8 @@ fn check_in_sync(layout: &Layout, now: &Located, target: &Target) -> Result<(), 
     let live = |replicas: &[i32]| replicas.iter().filter(|id| is_live(id)).count();
     let minimum = layout.minimums.get(&target.topic).copied().unwrap_or(1);
     let left = live(&target.replicas);
-    // A partition that is below its minimum already may move, as long as that gets no worse.
+    // A partition that is already below its minimum may move, as long as the move does not make
+    // that worse.
     if left < minimum.min(live(&now.replicas)) {
         return Err(Obstacle::BelowMinimum { left, minimum });
     }

@@ -16,7 +16,7 @@ use super::plan_file::Target;
 use crate::log_dirs::LogDir;
 use crate::say;
 
-/// A replica on its way to another directory of its broker.
+/// A replica that is moving to another directory of its broker.
 #[derive(Debug, Serialize)]
 pub(super) struct DirectoryMove {
     pub(super) topic: String,
@@ -28,7 +28,7 @@ pub(super) struct DirectoryMove {
     pub(super) total_bytes: u64,
 }
 
-/// How far the replicas of a partition are on their way to the directories of a plan.
+/// The progress of a partition's replicas towards the directories that a plan names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Progress {
     #[default]
@@ -39,7 +39,7 @@ pub(super) enum Progress {
     Elsewhere,
 }
 
-/// Asks brokers to have their replicas of partitions in these directories.
+/// Asks the brokers to place their replicas of these partitions in the given directories.
 pub(super) async fn choose<'a>(
     client: &Client,
     chosen: impl Iterator<Item = (Name, i32, &'a str)>,
@@ -72,7 +72,7 @@ pub(super) async fn choose<'a>(
         for topic in answer.decode()?.results {
             for partition in topic.partitions {
                 let code = partition.error_code;
-                // A broker that is to get the replica makes it there.
+                // A broker that does not have the replica yet will create it in that directory.
                 if code.is_error() && code != ErrorCode::ReplicaNotAvailable {
                     let message = format!("broker {broker}: {}", code.message());
                     let name = (topic.topic_name.to_string(), partition.partition_index);
@@ -89,7 +89,7 @@ pub(super) fn find<'a>(dirs: &'a [LogDir], broker: i32, path: &str) -> Option<&'
         .find(|dir| dir.broker == broker && Path::new(&dir.path) == Path::new(path))
 }
 
-/// Those of these brokers that have not answered.
+/// Returns the `brokers` that have not responded.
 pub(super) fn silent(dirs: &[LogDir], brokers: impl Iterator<Item = i32>) -> Vec<i32> {
     brokers
         .filter(|id| dirs.iter().all(|dir| dir.broker != *id))
@@ -124,7 +124,7 @@ pub(super) fn ongoing(dirs: &[LogDir]) -> Vec<DirectoryMove> {
     moves.collect()
 }
 
-/// That of the partition's replica which is furthest behind.
+/// The progress of the partition's replica that is furthest behind.
 pub(super) fn progress(dirs: &[LogDir], target: &Target) -> Progress {
     let name = target.name();
     target

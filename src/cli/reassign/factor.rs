@@ -1,4 +1,4 @@
-//! More or fewer replicas for whole topics: a plan that is made and applied at once.
+//! Changes the replication factor of whole topics, by making a plan and applying it immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,8 @@ use super::layout::Layout;
 use super::moves::Refusal;
 use super::plan;
 
-/// Gives each partition of topics so many replicas, or says with `dry_run` whether that can be. By topic: its state in a word,
-/// or the first refusal.
+/// Changes each partition of the topics to `factor` replicas, or with `dry_run` only checks that
+/// this is possible. Returns each topic's status and its first refusal, if any.
 pub(crate) async fn with_factor(
     client: &mut Client,
     (topics, factor): (&[String], u16),
@@ -22,7 +22,8 @@ pub(crate) async fn with_factor(
 ) -> Result<BTreeMap<String, (&'static str, Refusal)>> {
     let layout = Layout::ask(client, topics).await?;
     let mut targets = plan::targets(&layout, &BTreeSet::new(), (Some(factor), Extent::Needed))?;
-    // Those that move already are throttled and waited for, too: the command may be given again.
+    // Also throttle and wait for the partitions that are already moving, because this may be a
+    // repeated run of the command.
     let planned: BTreeSet<_> = targets
         .iter()
         .map(super::plan_file::Target::name)

@@ -1,4 +1,5 @@
-//! The cluster as plans see it: brokers, their disks, where partitions are, and how large.
+//! The cluster state that plans are based on: the brokers, their disks, and the placement and size
+//! of each partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +20,8 @@ pub(super) struct Layout {
     pub(super) brokers: BTreeMap<i32, Broker>,
     pub(super) dirs: Vec<LogDir>,
     pub(super) partitions: BTreeMap<Name, Located>,
-    /// `min.insync.replicas` by topic, where somebody has set it. The default follows the number of replicas.
+    /// `min.insync.replicas` for each topic where it is explicitly set. The default depends on the
+    /// number of replicas.
     pub(super) minimums: BTreeMap<String, usize>,
 }
 
@@ -32,7 +34,7 @@ pub(super) struct Broker {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Located {
-    /// Where it is, or will be after the move that is going on.
+    /// The partition's replicas, or its target replicas if it is moving.
     pub(super) replicas: Vec<i32>,
     pub(super) isr: Vec<i32>,
     pub(super) ongoing: Option<Ongoing>,
@@ -41,7 +43,7 @@ pub(super) struct Located {
 }
 
 impl Located {
-    /// Where it was before the move that is going on.
+    /// The partition's replicas before any move in progress.
     pub(super) fn settled(&self) -> Vec<i32> {
         self.ongoing
             .as_ref()
@@ -50,7 +52,7 @@ impl Located {
 }
 
 impl Layout {
-    /// With the partitions of these topics, or of all.
+    /// Reads the layout with the partitions of these topics, or of all topics if `topics` is empty.
     pub(super) async fn ask(client: &mut Client, topics: &[String]) -> Result<Self> {
         let asked = match topics {
             [] => Topics::All,
@@ -59,7 +61,8 @@ impl Layout {
                 may_create: false,
             },
         };
-        // First: a move that ends in between is in the metadata then.
+        // List the moves first, so that the metadata include the result of a move that finishes in
+        // between.
         let mut ongoing = moves::ongoing(client).await?;
         let metadata = client.metadata(asked).await?;
         for name in topics {
@@ -111,7 +114,8 @@ impl Layout {
         })
     }
 
-    /// What is free in the directories of a broker that work and are not cordoned; `None` if it does not say.
+    /// The free space in a broker's working, uncordoned directories. `None` if the broker does not
+    /// report it.
     pub(super) fn free_bytes(&self, broker: i32) -> Option<u64> {
         let dirs = self
             .dirs
@@ -136,7 +140,8 @@ impl Layout {
         working.peek().is_some() && working.all(|dir| dir.is_cordoned)
     }
 
-    /// The brokers as places for replicas. With `only` the others have to give theirs up.
+    /// The brokers as candidates for replicas. If `only` is not empty, all other brokers must give
+    /// up their replicas.
     pub(super) fn places(&self, only: &BTreeSet<i32>) -> Result<BTreeMap<BrokerId, Place>> {
         for id in only {
             let Some(broker) = self.brokers.get(id) else {
@@ -146,7 +151,7 @@ impl Layout {
                 !broker.is_decommissioned,
                 "broker {id} is being decommissioned"
             );
-            // A move to it would not end.
+            // A move to a fenced broker would never finish.
             ensure!(!broker.is_fenced, "broker {id} is fenced: start it first");
         }
         let places = self.brokers.iter().filter_map(|(id, broker)| {

@@ -1,4 +1,4 @@
-//! What the controller is asked about moves: to begin or to cancel them, and which are going on.
+//! The requests to the controller that start, cancel and list moves.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +13,20 @@ use ottla_wire::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use ottla_wire::messages::list_partition_reassignments::ListPartitionReassignmentsRequest;
 use serde::Serialize;
 
-/// How many partitions one request names: each is a fact of one entry of the metadata log.
+/// The maximum number of partitions in one request. Each becomes a fact in a single entry of the
+/// metadata log.
 const PARTITIONS_MAX: usize = 1000;
 
-/// Kafka's code of an election that brings the preferred leader back.
+/// Kafka's code for a preferred leader election.
 const PREFERRED: i8 = 0;
 
 /// A topic and one of its partitions.
 pub(super) type Name = (String, i32);
 
-/// A partition that moves.
+/// A move in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Ongoing {
-    /// All that it has, those that go last.
+    /// All current replicas, with those that are being removed last.
     pub(super) replicas: Vec<i32>,
     pub(super) adding: Vec<i32>,
     pub(super) removing: Vec<i32>,
@@ -41,12 +42,12 @@ impl Ongoing {
         }
     }
 
-    /// Where it was.
+    /// The replicas before the move.
     pub(super) fn origin(&self) -> Vec<i32> {
         without(&self.replicas, &self.adding)
     }
 
-    /// Where it will be.
+    /// The replicas after the move.
     pub(super) fn target(&self) -> Vec<i32> {
         without(&self.replicas, &self.removing)
     }
@@ -70,10 +71,10 @@ pub(super) fn by_topic<'a>(
     topics
 }
 
-/// Why the controller refused a partition; `None`: it did not.
+/// Why the controller rejected a partition, or `None` if it accepted it.
 pub(super) type Refusal = Option<(ErrorCode, String)>;
 
-/// Asks for replicas of partitions, or with `None` for the end of their moves.
+/// Requests new replicas for partitions. `None` cancels a partition's move.
 pub(super) async fn alter(
     client: &mut Client,
     wanted: &[(Name, Option<Vec<i32>>)],
@@ -121,7 +122,7 @@ pub(super) async fn alter(
     Ok(answered)
 }
 
-/// Has partitions led by the first of their replicas, where that is in sync.
+/// Elects the first replica of each partition as its leader, if that replica is in sync.
 pub(super) async fn prefer_leaders(client: &mut Client, names: &[Name]) -> Result<()> {
     for part in names.chunks(PARTITIONS_MAX) {
         let topics = by_topic(part)
@@ -135,7 +136,8 @@ pub(super) async fn prefer_leaders(client: &mut Client, names: &[Name]) -> Resul
             topic_partitions: Some(topics.collect()),
             timeout_ms: client.timeout_ms(),
         };
-        // A partition that is led by it already, or can't be yet, is an error of its own, and none here.
+        // Ignore the errors of single partitions. They mean that the preferred replica already
+        // leads, or cannot lead yet.
         client.call_any(&request).await?;
     }
     Ok(())
@@ -149,7 +151,7 @@ pub(crate) async fn target_sizes(client: &mut Client) -> Result<BTreeMap<(String
         .collect_tree())
 }
 
-/// The partitions that move.
+/// Lists the moves in progress.
 pub(super) async fn ongoing(client: &mut Client) -> Result<BTreeMap<Name, Ongoing>> {
     let request = ListPartitionReassignmentsRequest {
         timeout_ms: client.timeout_ms(),

@@ -1,4 +1,4 @@
-//! What became of each partition that a command was about.
+//! The outcome of a command for each of its partitions.
 
 use std::io::{self, Write};
 
@@ -17,7 +17,7 @@ pub(super) struct Outcomes {
 pub(super) struct Outcome {
     topic: String,
     partition: i32,
-    /// Where it shall be.
+    /// The partition's target replicas.
     replicas: Vec<i32>,
     /// `done`, `moving`, `elsewhere`, `cancelled`, ... or `failed`
     pub(super) status: &'static str,
@@ -45,7 +45,7 @@ impl Outcomes {
         });
     }
 
-    /// How many have one of these states.
+    /// Counts the partitions that have one of these states.
     pub(super) fn count(&self, states: &[&str]) -> usize {
         let partitions = self.partitions.iter();
         partitions

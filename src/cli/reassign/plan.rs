@@ -1,4 +1,4 @@
-//! `ottla reassign plan`: what would have to move.
+//! `ottla reassign plan`: computes the moves that are needed, without starting them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -19,7 +19,8 @@ use crate::Reporting;
 use crate::output::{Report, Table, joined, print};
 use crate::value::{self, bytes, cell_bytes};
 
-/// Bytes a second by which the time is estimated without a throttle: about what a link of one gigabit carries.
+/// The rate in bytes per second that the time estimate assumes without a throttle. It is about the
+/// throughput of a gigabit link.
 const ASSUMED_RATE: u64 = 100 << 20;
 
 #[derive(Debug, clap::Args)]
@@ -54,7 +55,7 @@ pub(crate) struct Options {
 #[derive(Debug, Serialize)]
 struct Plan {
     moves: Vec<PlannedMove>,
-    /// What is copied to brokers that do not have it.
+    /// The number of bytes to copy to new replicas.
     bytes: u64,
     /// How long the broker with the most to send or to fetch takes at `bytes_per_second`, if producers write nothing.
     estimated_seconds: u64,
@@ -82,7 +83,7 @@ struct PlannedMove {
     bytes: u64,
 }
 
-/// What a broker has of these partitions, before and after.
+/// A broker's share of these partitions, before and after the plan.
 #[derive(Debug, Default, Serialize)]
 struct Share {
     id: i32,
@@ -93,7 +94,7 @@ struct Share {
 #[derive(Debug, Default, Serialize)]
 struct Load {
     replicas: usize,
-    /// Partitions whose preferred leader it is.
+    /// The number of partitions for which the broker is the preferred leader.
     leaders: usize,
     bytes: u64,
 }
@@ -133,7 +134,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     print(&plan, options.reporting.format())
 }
 
-/// Plans for a broker to leave, as the controller will. Returns the topics that move, and how much that is in a line.
+/// Plans the decommission of a broker as the controller will. Returns the topics that move, and a
+/// one-line summary.
 pub(crate) async fn without(
     client: &mut Client,
     id: i32,
@@ -228,7 +230,7 @@ pub(super) fn targets(
 }
 
 impl Load {
-    /// Takes in a replica that stands at this place of its partition's list.
+    /// Counts a replica that is at position `place` in its partition's replica list.
     fn add(&mut self, place: usize, bytes: u64) {
         self.replicas += 1;
         self.leaders += usize::from(place == 0);

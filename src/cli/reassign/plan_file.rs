@@ -16,19 +16,19 @@ use crate::input_file::{self, whole, wholes};
 use crate::output::{Stdout, classify};
 use crate::say;
 
-/// What `--generate` prints before the plan; people keep the whole output.
+/// The line that `--generate` prints before the plan. People often save the whole output.
 const PROPOSED: &str = "Proposed partition reassignment configuration";
 /// The only version that there is.
 const VERSION: i32 = 1;
-/// A directory that nobody chooses.
+/// The value that leaves the choice of directory to the broker.
 const ANY: &str = "any";
 
-/// Where partitions shall be.
+/// The target placement of partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PlanFile {
     #[serde(default = "version", deserialize_with = "whole")]
     version: i32,
-    /// The cluster that it was made for. Kafka's tool neither writes nor reads it.
+    /// The cluster that the plan was made for. Kafka's tool neither writes nor reads this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cluster_id: Option<String>,
     partitions: Vec<Target>,
@@ -36,7 +36,7 @@ pub(super) struct PlanFile {
     unknown: BTreeMap<String, Value>,
 }
 
-/// Where one partition shall be.
+/// The target placement of one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Target {
     pub(super) topic: String,
@@ -71,7 +71,7 @@ impl Target {
         (self.topic.clone(), self.partition)
     }
 
-    /// The brokers whose directory somebody chose, with its path.
+    /// The brokers for which the plan names a directory, each with that path.
     pub(super) fn directories(&self) -> impl Iterator<Item = (i32, &str)> {
         let replicas = self.replicas.iter().copied();
         let chosen = replicas.zip(self.log_dirs.iter().map(String::as_str));
@@ -89,7 +89,7 @@ impl PlanFile {
         }
     }
 
-    /// Its partitions, unless it was made for another cluster.
+    /// Returns the plan's partitions. Fails if the plan was made for another cluster.
     pub(super) fn targets_for(self, cluster_id: &str) -> Result<Vec<Target>> {
         if let Some(other) = self.cluster_id.filter(|id| id != cluster_id) {
             bail!(
@@ -125,7 +125,7 @@ impl PlanFile {
     }
 
     fn parse(bytes: &[u8]) -> Result<Self> {
-        // A byte-order mark tells of UTF-16, which some editors and shells write.
+        // A byte-order mark selects UTF-16, which some editors and shells write.
         let (text, _, _) = encoding_rs::UTF_8.decode(bytes);
         let text = text.split_once(PROPOSED).map_or(&*text, |(_, plan)| plan);
         let plan: Self = input_file::json(text)?;
@@ -156,7 +156,8 @@ impl PlanFile {
         printed.and_then(|()| out.flush()).map_err(classify)
     }
 
-    /// Writes a rollback plan. A file with other content stays, because it may be the only way back from an earlier reassignment.
+    /// Writes a rollback plan. Refuses to replace a file with other content, because that may be
+    /// the only way to undo an earlier reassignment.
     pub(super) fn write_rollback(&self, path: &Path) -> Result<()> {
         ensure!(
             !has_content(path) || Self::read(path).is_ok_and(|old| old == *self),
@@ -190,7 +191,8 @@ impl PlanFile {
     }
 }
 
-/// Gives a plan the first free name `FILE.N`, because it may be a rollback plan or belong to moves in progress.
+/// Renames an earlier plan to the first free name `FILE.N`, because it may be a rollback plan or
+/// belong to moves in progress.
 fn set_aside(path: &Path) -> Result<()> {
     let name = path.display();
     let free = (1..=u16::MAX)

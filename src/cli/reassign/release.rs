@@ -1,7 +1,8 @@
-//! Removes the throttle of moves that are over, and leaves every other throttle in place.
+//! Removes the throttles of finished moves, and leaves every other throttle in place.
 //!
-//! From feature level 24 on, the controller knows which throttles those are. For Kafka and lower levels, this module works them out.
-//! A broker has one rate for all throttled replicas, so the rates go only with the last list of replicas.
+//! From feature level 24 on, the controller knows which throttles those are. For Kafka and lower
+//! levels, this module determines them. A broker has one rate for all its throttled replicas, so
+//! the rates are removed only together with the last list of replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,9 +22,10 @@ use crate::say;
 /// The moves whose throttle is not needed any more.
 #[derive(Clone, Copy)]
 pub(crate) enum Finished<'a> {
-    /// Those of a plan, whose throttle names each replica.
+    /// The moves of a plan, whose throttle names each replica.
     Partitions(&'a BTreeSet<Name>),
-    /// Those of a decommission, which throttles whole topics. The topics in `kept` were throttled like that before it began.
+    /// The moves of a decommission, which throttles whole topics. The topics in `kept` already had
+    /// such a throttle before the decommission started.
     Departure {
         broker: i32,
         kept: &'a BTreeSet<String>,
@@ -81,7 +83,8 @@ pub(super) async fn release_plan(client: &mut Client, names: &BTreeSet<Name>) ->
     edit_settings(client, Finished::Partitions(names)).await
 }
 
-/// Has the controller remove now what it would remove within seconds.
+/// Asks the controller to remove the throttles of finished moves now. It would otherwise do so
+/// within seconds.
 async fn ask_controller(client: &mut Client) -> Result<()> {
     // Without a throttle, the user needs no permission to change settings.
     if throttle::rate(client).await?.is_none() {
@@ -167,7 +170,7 @@ pub(crate) async fn wholly_throttled(client: &mut Client) -> Result<BTreeSet<Str
     Ok(whole.map(|((topic, _), _)| topic).collect_tree())
 }
 
-/// The topics that are throttled although nothing moves or is about to.
+/// The topics that are throttled although no move is running or about to start.
 pub(crate) async fn forgotten(client: &mut Client) -> Result<Vec<String>> {
     let lists = throttle::lists(client).await?;
     let mut topics: Vec<_> = lists.into_keys().map(|(topic, _)| topic).collect();

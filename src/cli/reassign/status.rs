@@ -1,4 +1,4 @@
-//! `ottla reassign status`: the moves that are going on.
+//! `ottla reassign status`: the moves in progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal as _, Write};
@@ -20,7 +20,7 @@ use crate::log_dirs;
 use crate::output::{CLEAR, OutputFormat, Report, Stdout, Table, classify, joined, print};
 use crate::value::{bytes, cell_bytes};
 
-/// Between two looks.
+/// The interval between status checks.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
@@ -39,7 +39,7 @@ pub(super) struct Status {
     directory_moves: Vec<DirectoryMove>,
     /// Brokers that do not answer: their sizes and their moves between directories are missing.
     silent_brokers: Vec<i32>,
-    /// What the slowest broker may send and fetch for moves in a second; null: as much as it can
+    /// The lowest rate limit for moves on any broker, in bytes per second. Null if unlimited.
     throttle_bytes: Option<u64>,
 }
 
@@ -47,16 +47,17 @@ pub(super) struct Status {
 struct Move {
     topic: String,
     partition: i32,
-    /// Where it will be.
+    /// The partition's target replicas.
     replicas: Vec<i32>,
     adding: Vec<i32>,
     removing: Vec<i32>,
-    /// What the new replicas have, and what they need.
+    /// The bytes that the new replicas have so far, and the bytes that they need in total.
     copied_bytes: u64,
     total_bytes: u64,
-    /// Brokers that are not there and have the only records, so nothing can be copied.
+    /// The unavailable brokers that hold the only copies of the records, so that nothing can be
+    /// copied.
     waits_for: Vec<i32>,
-    /// What the move achieves. Who began it, the log of the controller says.
+    /// The purpose of the move. The controller's log shows who started it.
     purpose: String,
 }
 
@@ -95,7 +96,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
 }
 
 impl Move {
-    /// Whether the move may have to wait for the broker. A replica that stays matters only if no copying is left to wait for.
+    /// Whether the move may have to wait for the broker. A replica that stays matters only once all
+    /// copying is done.
     fn needs(&self, broker: i32) -> bool {
         let is_copied = self.copied_bytes >= self.total_bytes;
         self.adding.contains(&broker) || (is_copied && self.replicas.contains(&broker))
@@ -103,7 +105,7 @@ impl Move {
 }
 
 impl Status {
-    /// The moves that are going on, or those of some partitions.
+    /// Describes all moves in progress, or only those of the partitions in `of`.
     pub(super) async fn ask(client: &mut Client, of: Option<&BTreeSet<Name>>) -> Result<Self> {
         let mut ongoing = moves::ongoing(client).await?;
         if let Some(names) = of {

@@ -1,6 +1,8 @@
-//! Rates for the copies of moves, in the settings that `kafka-reassign-partitions.sh --throttle` uses.
+//! Limits the copy rate of moves, with the settings that `kafka-reassign-partitions.sh --throttle`
+//! uses.
 //!
-//! From feature level 24 on, the request marks them as belonging to moves, and the controller removes them when those are over.
+//! From feature level 24 on, the request marks these settings as belonging to moves, and the
+//! controller removes them when the moves have finished.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +38,7 @@ pub(crate) struct Options {
     connect: Connect,
 }
 
-/// `ottla reassign throttle`: for the moves that are going on.
+/// `ottla reassign throttle`: sets or removes the throttle of the moves in progress.
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.connect.client()?;
     let Some(rate) = options.rate else {
@@ -46,7 +48,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
                 OutputFormat::Table,
             );
         }
-        // Only here: a default of all brokers is meant to outlast a move.
+        // Only this command removes the default for all brokers, because that default is meant to
+        // outlast a move.
         set_default(&mut client, None).await?;
         clear(&mut client).await?;
         say("moves are not throttled");
@@ -72,7 +75,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     Ok(())
 }
 
-/// Has each broker send and fetch no more than `rate` bytes a second for these moves, beside those that are throttled already.
+/// Limits each broker to sending and fetching `rate` bytes per second for these moves. Replicas
+/// that are already throttled stay throttled.
 pub(super) async fn set(
     client: &mut Client,
     moves: &BTreeMap<Name, Ongoing>,
@@ -117,7 +121,7 @@ pub(super) async fn set(
     limit(client, topics.collect(), has_directories, rate).await
 }
 
-/// The same for whatever moves of these topics.
+/// Like `set`, but throttles every replica of these topics.
 pub(crate) async fn set_for(
     client: &mut Client,
     topics: &BTreeSet<String>,
@@ -130,7 +134,7 @@ pub(crate) async fn set_for(
     limit(client, topics.collect(), false, rate).await
 }
 
-/// Sets the rate of all brokers that have none of their own, also of those that join later.
+/// Sets the rate for all brokers that have none of their own, including those that join later.
 pub(super) async fn set_default(client: &mut Client, rate: Option<u64>) -> Result<()> {
     let [leader, follower, _] = RATES;
     let configs = [leader, follower].map(|key| (key, rate.map(|rate| rate.to_string())));
@@ -162,13 +166,13 @@ pub(crate) async fn ends_by_itself(client: &mut Client) -> Result<bool> {
     supports(client, Feature::MoveThrottles).await
 }
 
-/// The lowest rate that a broker is held to, if any is.
+/// The lowest rate limit of any broker, if there is one.
 pub(super) async fn rate(client: &mut Client) -> Result<Option<u64>> {
     let brokers = client.cluster().await?.brokers;
     let brokers: Vec<_> = brokers.iter().map(|one| one.id.to_string()).collect();
     let found = configs::described(client, Kind::Broker, &brokers, &RATES).await?;
     let rates = found.iter().filter_map(|(_, value)| value.parse().ok());
-    // The largest number is no limit.
+    // The maximum value means no limit.
     Ok(rates.filter(|rate| *rate < i64::MAX as u64).min())
 }
 
@@ -191,7 +195,7 @@ pub(super) async fn lists(client: &mut Client) -> Result<BTreeMap<(String, &'sta
     Ok(lists)
 }
 
-/// Takes all throttles away, also those that other tools have set.
+/// Removes all throttles, including those that other tools have set.
 async fn clear(client: &mut Client) -> Result<()> {
     let topics = lists(client).await?.into_keys().map(|(topic, _)| topic);
     let unset = [LEADERS, FOLLOWERS].map(|key| (key, None));

@@ -1,4 +1,5 @@
-//! `ottla reassign verify`: how far a plan is carried out. Once it is, its throttle is removed.
+//! `ottla reassign verify`: shows the progress of a plan, and removes its throttle once it is
+//! complete.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -49,7 +50,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     release_plan(&mut client, &names).await
 }
 
-/// How far each partition is, or why it was refused.
+/// Returns the status of each partition, or the reason why its move was rejected.
 pub(super) async fn outcomes(
     client: &mut Client,
     targets: &[Target],

@@ -1,8 +1,8 @@
 //! Chooses the registry and its login from the flags and the properties file.
 //!
-//! - The login and the certificates of the cluster never go to an outside registry.
-//! - A file's login goes only to the registry that the file names, if it names one.
-//! - Inside a node, only the operator's setting counts.
+//! - The cluster's login and certificates are never sent to an outside registry.
+//! - A file's login is sent only to the registry that the file names, if it names one.
+//! - Inside a node, only the operator's setting applies.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -89,7 +89,8 @@ impl Location {
         let Ok(mut registry) = self.open(connect) else {
             return Ok([false; 2]);
         };
-        // Unlike a question about one subject, a list is not denied to a user who may not see it.
+        // List the subjects, because a list only omits those that the user may not see, whereas a
+        // request for one subject would be denied.
         let target = format!("/subjects?subjectPrefix={}-", escaped(topic));
         let answer = tokio::time::timeout(LOOKUP_WITHIN, Box::pin(registry.get(&target))).await;
         let subjects: Vec<String> = match answer

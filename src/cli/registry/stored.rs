@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::{Registry, UNEXPECTED, segment};
 use crate::embedded;
 
-/// The most text that is downloaded for one schema and its references.
+/// The download limit for the text of one schema and its references.
 const TEXT_BYTES_MAX: usize = 16 << 20;
 const SHORT_BYTES_MAX: usize = 80;
 const INDENTED_DEPTH_MAX: usize = 20;
@@ -115,7 +115,8 @@ impl Stored {
         Ok(())
     }
 
-    /// The text for people. JSON is indented, unless parsing would change it, as it does with very long numbers.
+    /// The schema's text for display. JSON is indented, unless parsing would change it, as it does
+    /// with very long numbers.
     pub(crate) fn indented(&self) -> String {
         let json = serde_json::from_str::<Value>(&self.schema).ok();
         match json.map(|json| (json.to_string(), json)) {
@@ -148,7 +149,8 @@ fn layout(json: &Value, depth: usize) -> String {
     format!("{open}\n{indent}  {members}\n{indent}{close}")
 }
 
-/// References are not checked, so that the console's user can decode every record of a readable topic.
+/// Fails if the console's user may not see the subject. References are not checked, so that this
+/// user can decode every record of a readable topic.
 fn check_visible(subject: &str) -> Result<()> {
     ensure!(
         !embedded::hides_subject(subject),

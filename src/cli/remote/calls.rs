@@ -45,7 +45,8 @@ pub(crate) async fn status_of_store(client: &mut Client) -> Result<RemoteStatus>
     Ok(status)
 }
 
-/// Like [`status`], but gives a broker that has just taken charge a moment to look for missing objects.
+/// Like [`status`], but waits briefly for a broker that is still checking for missing objects after
+/// a restart or a failover.
 pub(crate) async fn checked_status(client: &mut Client) -> Result<RemoteStatus> {
     let deadline = Instant::now() + CHECK_WITHIN.min(client.timeout());
     loop {

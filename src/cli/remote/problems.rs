@@ -1,4 +1,4 @@
-//! What needs an operator, according to the status of the object store.
+//! Derives from the object store's status the problems that need an operator.
 
 use anyhow::{Result, bail};
 use ottla_client::remote::RemoteStatus;
@@ -29,7 +29,7 @@ fn no_store(status: &RemoteStatus) -> String {
     .to_owned()
 }
 
-/// What the brokers mention although it is no failure.
+/// The brokers' notes, which are not failures.
 pub(crate) fn notes(status: &RemoteStatus) -> Vec<String> {
     let restoring = status
         .restoring
@@ -43,8 +43,8 @@ pub(crate) fn notes(status: &RemoteStatus) -> Vec<String> {
         .collect()
 }
 
-/// What the brokers and the last sweep report. Backups share their objects with each other and with tiered topics, so any of this
-/// may keep a backup from being restored.
+/// The failures that the brokers and the last sweep report. Backups share their objects with each
+/// other and with tiered topics, so any of these failures may prevent a restore.
 pub(crate) fn failures(status: &RemoteStatus) -> Vec<String> {
     let of_brokers = status.brokers.iter().flat_map(|one| {
         one.problems
@@ -77,7 +77,7 @@ pub(crate) fn of_store(status: &RemoteStatus) -> Vec<String> {
     found
 }
 
-/// What the newest backup lacks, apart from [`failures`].
+/// The problems of the newest backup, other than [`failures`].
 pub(crate) fn of_backups(status: &RemoteStatus) -> Vec<String> {
     if !is_configured(status) {
         return vec![no_store(status)];

@@ -1,4 +1,4 @@
-//! `ottla schema check`: asks the registry whether a subject's compatibility level admits a schema.
+//! `ottla schema check`: asks the registry whether a schema meets a subject's compatibility level.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -100,7 +100,8 @@ pub(super) async fn check(
             }
         }
     };
-    // Registries call a malformed schema incompatible.
+    // Registries report a malformed schema as incompatible, so parse it here to show the real
+    // error.
     if !checked.compatible {
         registry
             .imports(schema)

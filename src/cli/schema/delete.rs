@@ -65,7 +65,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         ""
     };
     if options.dry_run.is_on {
-        // A permanent deletion also takes the versions that were deleted softly.
+        // A permanent deletion also removes the soft-deleted versions.
         let versions = if version.is_some() { "" } else { "/versions" };
         registry
             .get(&format!("{target}{versions}?deleted={}", options.permanent))

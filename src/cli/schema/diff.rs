@@ -11,7 +11,8 @@ use super::{Common, file};
 use crate::output::{Report, optional, printable};
 use crate::registry::{Registry, Stored, Version};
 
-/// If the changed parts have more pairs of lines, they are shown as replaced as a whole.
+/// If the changed parts have more pairs of lines than this, the diff shows them as replaced
+/// entirely.
 const PAIRS_MAX: usize = 4 << 20;
 
 #[derive(Debug, clap::Args)]
@@ -109,7 +110,8 @@ async fn laid_out(
     Ok((schema, lines))
 }
 
-/// A field gains a comma when another is added after it, which is no change of that field.
+/// Ignores trailing commas. A field gains one when another field is added after it, which is not a
+/// change to that field.
 fn is_same(one: &str, other: &str) -> bool {
     one.trim_end_matches(',') == other.trim_end_matches(',')
 }

@@ -1,4 +1,5 @@
-//! `ottla schema enable`: turns on the cluster's registry, and can hand it the topic of an outside one.
+//! `ottla schema enable`: turns on the cluster's registry, which can take over the topic of an
+//! outside registry.
 
 use std::io::{self, Write};
 

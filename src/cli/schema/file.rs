@@ -41,7 +41,7 @@ impl Flags {
         let text = if let Some(pasted) = embedded::input() {
             String::from_utf8(pasted)?
         } else {
-            // UTF-16 takes twice the room.
+            // A file in UTF-16 is twice as large as its text.
             ensure!(
                 source.metadata().map_or(0, |it| it.len()) / 2 <= SCHEMA_BYTES_MAX as u64,
                 too_large()

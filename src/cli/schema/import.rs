@@ -1,6 +1,7 @@
-//! `ottla schema import`: puts back the schemas that a failover has lost, with their ids.
+//! `ottla schema import`: restores the schemas that a failover has lost, with their ids.
 //!
-//! The command plans all registrations before it makes the first one. It changes no existing version, so it can be repeated.
+//! The command plans all registrations before it makes the first one. It changes no existing
+//! version, so it can be repeated.
 
 mod values;
 
@@ -164,7 +165,8 @@ async fn is_id_usable(registry: &mut Registry, entry: &Entry) -> Result<bool> {
     Ok(known.is_none_or(|it| it["schema"] == entry.schema))
 }
 
-/// The version of the entry's subject that has its id, even if that version is softly deleted.
+/// The version of the entry's subject that has the entry's id, even if that version is
+/// soft-deleted.
 async fn present_version(registry: &mut Registry, entry: &Entry) -> Result<Option<u32>> {
     let target = format!("/schemas/ids/{}/versions?deleted=true", entry.id);
     let places: Option<Vec<Place>> = find(registry, &target).await?;
@@ -208,7 +210,8 @@ async fn check_mode(registry: &mut Registry, subject: &str) -> Result<()> {
     Ok(())
 }
 
-/// Registers one version in the mode IMPORT, and gives the subject its former mode back even if that fails.
+/// Registers one version in IMPORT mode, and restores the subject's previous mode even if the
+/// registration fails.
 async fn register(registry: &mut Registry, import: &Import) -> Result<()> {
     let subject = segment(&import.subject)?;
     let mode = format!("/mode/{subject}?force=true");

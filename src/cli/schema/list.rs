@@ -30,7 +30,7 @@ pub(crate) struct Options {
 #[derive(Debug, Serialize)]
 struct Subjects {
     subjects: Vec<Row>,
-    /// Whether the list was cut, which happens only in the console.
+    /// Whether the list was truncated, which happens only in the console.
     has_more: bool,
 }
 

@@ -85,7 +85,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     options.common.print(&shown)
 }
 
-/// Removes the subjects that the console's user must not see, and fails if those are all that have the schema.
+/// Removes the subjects that the console's user must not see. Fails if no visible subject has the
+/// schema.
 fn visible_users(mut used_by: Vec<Value>) -> Result<Vec<Value>> {
     // A schema without known subjects needs an ACL for all subjects.
     let is_open = used_by.is_empty() && !embedded::hides_subject("*");

@@ -61,7 +61,7 @@ pub(super) struct Edits {
     pub(super) dry_run: bool,
 }
 
-/// Kafka's codes of what to do with a setting.
+/// Kafka's codes for the operations on a setting.
 #[derive(Clone, Copy)]
 enum Operation {
     Set = 0,
@@ -81,7 +81,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     let mut client = options.reporting.connect.client()?;
     let mut outcomes = Outcomes::default();
-    // Replicas come last, so that new partitions get theirs, too. What speaks against them is known before anything changes.
+    // The replication factor is changed last, so that it applies to new partitions too. Validate it
+    // first, before anything changes.
     if let Some(factor) = options.replication_factor
         && (!changes.is_empty() || options.partitions.is_some())
     {
@@ -171,7 +172,7 @@ async fn review_removals(
         return Ok(unchanged);
     }
     for (topic, settings) in described(client, &edits.topics, None).await? {
-        // The change itself reports a missing permission.
+        // Ignore errors here, because the change itself reports a missing permission.
         let settings = settings.unwrap_or_default();
         let find = |key: &str| settings.iter().find(|it| it.key() == key);
         let mut futile = Vec::new();

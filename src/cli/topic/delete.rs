@@ -113,7 +113,8 @@ async fn plan(client: &mut Client, names: &[String], if_exists: bool) -> Result<
         .iter()
         .any(|(_, value)| value.eq_ignore_ascii_case("false"));
     let mut protected = protected(client, names).await?;
-    // Apache Kafka has no mirrors. If the user may not list them, the protection is taken to apply.
+    // Apache Kafka has no mirrors. If the user may not list them, assume that the protection
+    // applies.
     if !protected.is_empty()
         && let Ok(mirrors) = client.mirrors(None).await
     {
@@ -153,7 +154,8 @@ pub(crate) async fn protected(client: &mut Client, names: &[String]) -> Result<V
     Ok(found.into_iter().map(|(topic, _)| topic).collect())
 }
 
-/// Until when the topics of these names are kept, by id. Apache Kafka and older releases do not answer, and keep none.
+/// Returns the time until which each deleted topic of these names is kept, by id. Apache Kafka and
+/// older releases do not support the request, and keep no topics.
 async fn kept_until(client: &mut Client, names: &[String]) -> BTreeMap<Uuid, i64> {
     let kept = deleted::kept(client, Some(names)).await.unwrap_or_default();
     kept.iter()
@@ -164,7 +166,7 @@ async fn kept_until(client: &mut Client, names: &[String]) -> BTreeMap<Uuid, i64
 pub(crate) fn delete_request(names: &[String], timeout_ms: i32) -> DeleteTopicsRequest<'_> {
     DeleteTopicsRequest {
         topics: names.iter().map(|name| by_name(name)).collect(),
-        // The same names for brokers that know no topic ids here.
+        // Older request versions have no topic ids, and use this field instead.
         topic_names: names.iter().map(|name| name.as_str().into()).collect(),
         timeout_ms,
     }

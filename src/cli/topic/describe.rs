@@ -86,7 +86,7 @@ struct TopicDescription {
     internal: bool,
     partition_count: usize,
     replication_factor: usize,
-    /// What all its replicas take on the disks of the brokers that answered
+    /// The total size of the topic's replicas on the brokers that responded.
     disk_bytes: u64,
     /// The replicas that are missing from `disk_bytes`.
     unmeasured_replicas: usize,
@@ -105,13 +105,14 @@ struct PartitionDescription {
     replicas: Vec<i32>,
     isr: Vec<i32>,
     under_replicated: bool,
-    /// Replicas out of the ISR that hold everything committed; null where the broker can't say.
+    /// The replicas outside the ISR that have all committed records. Null if the broker does not
+    /// report them.
     elr: Option<Vec<i32>>,
     last_known_elr: Option<Vec<i32>>,
     offline: Vec<i32>,
     log_start_offset: Option<i64>,
     high_watermark: Option<i64>,
-    /// The size of the leader's log; null if it does not say
+    /// The size of the leader's log. Null if the leader does not report it.
     bytes: Option<u64>,
     /// Only in a tiered topic.
     #[serde(flatten)]
@@ -191,7 +192,7 @@ impl Options {
             configs,
             mut partitions,
         } = self.sections;
-        // A filter on partitions is a question about partitions.
+        // A partition filter implies the section with the partitions.
         partitions |= !self.filters.are_off();
         let all = !(summary || configs || partitions);
         Sections {
@@ -218,7 +219,7 @@ impl Filters {
 /// Log start and high watermark of a partition.
 pub(super) type Ends = BTreeMap<(String, i32), (Option<i64>, Option<i64>)>;
 
-/// What the brokers say of partitions, from five of their APIs.
+/// The information about partitions that five of the brokers' APIs return.
 struct Known {
     metadata: Metadata,
     eligible: EligibleLeaders,
@@ -228,7 +229,7 @@ struct Known {
 }
 
 impl Known {
-    /// `None` for a topic of which the filters want nothing.
+    /// Returns `None` if the filters exclude all of the topic's partitions.
     fn describe(
         &self,
         options: &Options,
@@ -342,7 +343,7 @@ pub(crate) fn topic_id(id: Uuid) -> String {
     let bits = id.as_u128();
     let mut text = String::with_capacity(22);
     for position in 0_u32..22 {
-        // 128 bits are 21 groups of six and two bits more, which stand at the top of the last.
+        // 128 bits are 21 groups of six bits, plus two bits that form the top of the last group.
         let group = if position < 21 {
             bits >> (122 - 6 * position)
         } else {
@@ -474,7 +475,8 @@ mod tests {
 
     use super::*;
 
-    /// By the names of the filters that show a partition of replicas 1 to 3 with a minimum of two.
+    /// Returns the names of the filters that match a partition with replicas 1 to 3 and a minimum
+    /// ISR of two.
     fn shown(leader: Option<i32>, isr: &[i32], live: &[i32]) -> Vec<&'static str> {
         let address = || HostPort {
             host: "h".to_owned(),

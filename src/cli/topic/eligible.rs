@@ -1,4 +1,4 @@
-//! The eligible leader replicas of partitions (KIP-966), asked page by page.
+//! Fetches the eligible leader replicas of partitions (KIP-966), page by page.
 
 use std::collections::BTreeMap;
 
@@ -7,18 +7,20 @@ use ottla_wire::messages::describe_topic_partitions::{
     DescribeTopicPartitionsRequest, RequestedCursor, TopicRequest,
 };
 
-/// Who may lead a partition besides its ISR; `None` where the broker can't say.
+/// The replicas outside the ISR that may lead a partition. A field is `None` if the broker does not
+/// report it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Eligible {
-    /// Out of the ISR, with everything committed.
+    /// The replicas outside the ISR that have all committed records.
     pub(crate) elr: Option<Vec<i32>>,
-    /// Was eligible once, and may lack something.
+    /// The replicas that were once eligible, and may lack some records.
     pub(crate) last_known_elr: Option<Vec<i32>>,
 }
 
 pub(crate) type EligibleLeaders = BTreeMap<(String, i32), Eligible>;
 
-/// Asks until the broker has no further page. A broker that does not know the question says nothing.
+/// Requests pages until there are no more. The result is empty if the broker does not support the
+/// request.
 pub(crate) async fn eligible_leaders(
     client: &mut Client,
     topics: &[String],
@@ -31,7 +33,7 @@ pub(crate) async fn eligible_leaders(
         topics: topics.iter().map(named).collect(),
         ..DescribeTopicPartitionsRequest::default()
     };
-    // No topics would mean all of them.
+    // An empty list of topics would request all of them.
     while !request.topics.is_empty() {
         let answer = match client.call_any(&request).await {
             Err(ClientError::NoCommonVersion { .. }) => break,
@@ -52,7 +54,7 @@ pub(crate) async fn eligible_leaders(
             topic_name: cursor.topic_name.into_owned().into(),
             partition_index: cursor.partition_index,
         });
-        // A page that leads nowhere would be asked for again for ever.
+        // Stop if the cursor does not advance, or the same page would be requested forever.
         if next.is_none() || next == request.cursor {
             break;
         }

@@ -67,7 +67,8 @@ async fn extend(
     is_dry_run: bool,
     outcomes: &mut Outcomes,
 ) -> Result<bool> {
-    // The groups are looked up first, so that their offsets follow the new partitions at once.
+    // Look up the groups first, so that their offsets can be committed immediately after the
+    // partitions are added.
     let (old_counts, mut readers) = survey(client, topics, count).await.unwrap_or_else(|error| {
         say(&format!(
             "warning: cannot find the groups that read the topics: {error}; {RISK}"
@@ -155,7 +156,7 @@ async fn survey(
     let mut old_counts = BTreeMap::new();
     for (name, topic) in client.metadata(asked).await?.topics {
         let old_count = i32::try_from(topic.partition_count())?;
-        // The change itself reports what is wrong with the others.
+        // Skip the other topics, because the change itself reports their errors.
         if !topic.error.is_error() && old_count < count {
             old_counts.insert(name, old_count);
         }

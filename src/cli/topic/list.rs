@@ -71,7 +71,7 @@ struct Listed {
     cleanup_policy: Option<String>,
 }
 
-/// What the brokers have said about the topics.
+/// The brokers' responses about the topics.
 struct Known {
     metadata: Metadata,
     settings: Described,

@@ -14,7 +14,7 @@ use crate::Reporting;
 use crate::dry_run::DryRun;
 use crate::output::{Report, print};
 
-/// The pause between two looks at the topic's leaders.
+/// The interval between checks of the topic's leaders.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// The longest wait for leaders. An election can wait ten seconds for a replica that does not answer.
 const WAIT_MAX: Duration = Duration::from_secs(15);

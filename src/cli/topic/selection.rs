@@ -29,7 +29,7 @@ impl Internal {
         }
     }
 
-    /// The names of the topics that this choice leaves visible, in order.
+    /// The sorted names of the topics that are visible with this choice.
     pub(super) fn visible(self, metadata: &Metadata) -> impl Iterator<Item = &String> {
         let topics = metadata.topics.iter();
         let topics = topics.filter(move |(_, topic)| self == Self::Included || !topic.is_internal);

@@ -9,10 +9,10 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use serde::Serialize;
 
-/// Kafka's code of the resource type "topic".
+/// Kafka's code for the resource type "topic".
 pub(super) const TOPIC_RESOURCE: i8 = 2;
 
-/// How small an ISR may be for acks=all.
+/// The minimum ISR size for writes with `acks=all`.
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 #[derive(Debug, Serialize)]
@@ -81,7 +81,7 @@ pub(super) async fn described(
     let answer = client.call_any(&request).await?;
     let mut settings = BTreeMap::new();
     for topic in answer.decode()?.results {
-        // Deleted meanwhile.
+        // The topic was deleted in the meantime.
         if topic.error_code == ErrorCode::UnknownTopicOrPartition {
             continue;
         }

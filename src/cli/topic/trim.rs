@@ -66,7 +66,8 @@ struct Cut {
     partition: i32,
     previous_start_offset: i64,
     log_start_offset: i64,
-    /// The number of offsets, which is more than that of records if there are transaction markers or compaction.
+    /// The number of deleted offsets. It exceeds the number of records if the log has transaction
+    /// markers or was compacted.
     deleted: i64,
     /// Kafka's name of the error.
     error: Option<&'static str>,
@@ -138,7 +139,7 @@ fn forbidden(topic: &str) -> String {
     )
 }
 
-/// Where each selected partition starts now, and where it is to start.
+/// Computes the current and the new start offset of each selected partition.
 async fn plan(client: &mut Client, options: &Options) -> Result<Vec<Cut>> {
     let names = std::slice::from_ref(&options.topic);
     let topics = Topics::Named {
@@ -160,7 +161,8 @@ async fn plan(client: &mut Client, options: &Options) -> Result<Vec<Cut>> {
     let keys = partitions(&metadata, names, &options.partition)?;
     let level = Isolation::ReadUncommitted;
     let starts = client.all_offsets(&keys, At::Earliest, level).await?;
-    // The end is asked for before the time: a record that arrives in between is then behind both answers.
+    // Request the end offset before the offset for the timestamp. A record that arrives in between
+    // then lies beyond the cut.
     let ends = client.all_offsets(&keys, At::Latest, level).await?;
     let at_time = match options.limit.to_time {
         Some(ms) => {
@@ -194,7 +196,7 @@ async fn plan(client: &mut Client, options: &Options) -> Result<Vec<Cut>> {
     keys.iter().map(cut).collect()
 }
 
-/// Carries out the cuts and corrects them by the leaders' answers. Returns the first refusal.
+/// Executes the cuts, and updates them from the leaders' responses. Returns the first refusal.
 async fn delete(client: &mut Client, topic: &str, cuts: &mut [Cut]) -> Result<Option<ErrorCode>> {
     let topics = Topics::Named {
         names: &[topic.to_owned()],

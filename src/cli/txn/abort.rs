@@ -1,6 +1,8 @@
-//! `ottla txn abort`: through the coordinator, or with a marker of its own where no coordinator knows the transaction.
+//! `ottla txn abort`: aborts a transaction through its coordinator, or writes an abort marker
+//! directly if no coordinator knows the transaction.
 //!
-//! A marker is never written into a transaction that its coordinator knows: the rest of it could still be committed.
+//! The command never writes a marker for a transaction that a coordinator knows, because the rest
+//! of that transaction could still be committed.
 
 use std::io::{self, Write};
 
@@ -88,7 +90,7 @@ fn confirm(question: &str, is_sure: bool) -> Result<()> {
     }
 }
 
-/// Takes the id over, as a new producer would.
+/// Fences the producer by acquiring its transactional id, as a new producer would.
 async fn fence(client: &mut Client, id: &str, options: &Options) -> Result<Outcome> {
     let outcome = |status| Outcome {
         transaction: id.to_owned(),
@@ -155,7 +157,8 @@ async fn abort_hanging(
         &format!("Abort the hanging transaction at {transaction}?"),
         options.yes,
     )?;
-    // Its coordinator may have ended it just before it was asked.
+    // Check again, because the coordinator may have ended the transaction just before it was
+    // queried.
     let open = find(client).await?;
     let write =
         async |client: &Client, metadata: &Metadata| write_marker(client, metadata, &open).await;
@@ -199,7 +202,7 @@ async fn write_marker(
             name: open.topic.as_str().into(),
             partition_indexes: vec![open.partition],
         }],
-        // A higher one would fence the coordinator.
+        // A higher epoch would fence the coordinator.
         coordinator_epoch: open.coordinator_epoch.unwrap_or(0),
         transaction_version: 0,
     }];

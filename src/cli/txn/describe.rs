@@ -28,9 +28,9 @@ pub(super) struct Described {
     producer_id: i64,
     epoch: i16,
     pub(super) timeout_ms: i32,
-    /// Of the last transaction.
+    /// The start time of the last transaction.
     started_at_ms: Option<i64>,
-    /// Where a marker is still to come.
+    /// The partitions that still await a marker.
     pub(super) topics: Vec<Topic>,
 }
 

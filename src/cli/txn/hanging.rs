@@ -1,7 +1,8 @@
 //! Finds transactions that are open in a partition and that no coordinator will end.
 //!
-//! A coordinator knows of a partition from before a transaction's first record until after its marker. So one hangs if it is open
-//! both before and after its coordinator says that it does not know the partition. No age has to be guessed.
+//! A coordinator tracks a partition from before the transaction's first record until after its
+//! marker. A transaction is therefore hanging if it is open both before and after its coordinator
+//! reports that it does not track the partition. This needs no guess about the transaction's age.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,7 @@ use super::list::{Listed, list};
 use super::visibility::require_all_ids;
 use crate::producer::{self, Producer};
 
-/// Those of the topics, or of all if none is named.
+/// Returns the hanging transactions in the named topics, or in all topics if none is named.
 pub(super) async fn find(client: &mut Client, topics: &[String]) -> Result<Vec<Producer>> {
     let open = producer::list(client, topics, None).await;
     let mut open =
@@ -76,7 +77,9 @@ pub(super) async fn owners(client: &mut Client, open: &[Producer]) -> Result<Vec
     Ok(owners.collect())
 }
 
-/// What all coordinators list. A broker lists only the partitions that it leads, so each must be led by one from before its answer until after it.
+/// Lists the transactions of all coordinators. A broker lists only the coordinator partitions that
+/// it leads, so this fails unless each partition had the same leader before and after that leader's
+/// response.
 async fn list_whole(
     client: &Client,
     metadata: &Metadata,

@@ -1,4 +1,4 @@
-//! `ottla txn list`: every broker names the transactional ids that it coordinates.
+//! `ottla txn list`: asks every broker for the transactional ids that it coordinates.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -99,7 +99,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let ask = async |client: &Client, broker: i32| list(client, broker, &request).await;
     let listing = coordinators::list(&mut client, TRANSACTION_TOPIC, ask).await?;
     let mut transactions = listing.entries;
-    // Brokers take an id without a transaction for one that began in 1970.
+    // Brokers treat an id without a transaction as if its transaction had started in 1970.
     transactions.retain(|one| options.older_than.is_none() || one.state != "Empty");
     if transactions.is_empty() {
         access::note_hidden(&mut client, "transactional ids").await;

@@ -12,7 +12,7 @@ use ottla_wire::messages::describe_transactions::DescribeTransactionsRequest;
 
 use crate::say;
 
-/// An id, and an ending for prefixes, that no ACL is expected to name.
+/// An id that no ACL is expected to name. It is also appended to prefixes.
 const UNNAMED: &str = "~ottla-permission-check";
 
 /// Fails if the user may not describe some transactional id.

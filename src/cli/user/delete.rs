@@ -1,4 +1,5 @@
-//! `ottla user delete`. A name that is no user's stops it before anybody is deleted.
+//! `ottla user delete`. Without `--if-exists`, an unknown name makes the command fail before it
+//! deletes any user.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +49,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         confirm::deletion_of(&options.names.join(", "))?;
     }
     let mut outcomes = Outcomes::default();
-    // The caller goes last, because its deletion closes this connection.
+    // Delete the calling user last, because that closes this connection.
     let mut names: Vec<_> = options.names.iter().collect();
     names.sort_by_key(|name| client.user() == Some(name.as_str()));
     for name in names {
@@ -67,7 +68,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     print(&outcomes, options.reporting.format())
 }
 
-/// The administrators among `names`, if no other of `users` is one. Users from JAAS lines, tokens and certificates are not known here.
+/// Returns the administrators among `names`, if deleting them would leave none among `users`. Users
+/// from JAAS lines, tokens and certificates are not known here.
 async fn last_administrators<T>(
     client: &mut Client,
     names: &[String],

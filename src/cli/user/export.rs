@@ -52,7 +52,8 @@ pub(super) async fn deny(options: DenyOptions) -> Result<()> {
 
 async fn set(export: Option<String>, dry_run: DryRun, reporting: &Reporting) -> Result<()> {
     let mut client = reporting.connect.client()?;
-    // This explains a cluster that has no export better than the order's error does.
+    // If the cluster does not support the export, this call gives a clearer error than the order
+    // would.
     site::inventory(&mut client).await?;
     if dry_run.is_on {
         let change = format!(

@@ -79,7 +79,8 @@ pub(super) async fn change(new: NewPassword) -> Result<()> {
 }
 
 impl NewPassword {
-    /// Afterwards no earlier password works; `old` are the mechanisms that have one.
+    /// Sets the password, so that no earlier password works afterwards. `old` lists the mechanisms
+    /// that currently have a password.
     async fn apply(&self, client: &mut Client, old: &[ScramHash]) -> Result<()> {
         if self.dry_run.is_on {
             // A dry run checks a password's file, but does not ask for a password.
@@ -100,7 +101,8 @@ impl NewPassword {
             };
             format!("{name} {state} for {mechanism}, so run `ottla user passwd` again")
         };
-        // Setting comes first: a user without any password is gone, and the first administrator's role with it.
+        // Set the new passwords before deleting old ones. A user without any password ceases to
+        // exist, and the first administrator would lose its role.
         for (step, hash) in ScramHash::ALL.into_iter().filter(is_wanted).enumerate() {
             let set = alter(client, &upsertion(name, hash, &password)).await;
             set.with_context(|| match step {
@@ -147,7 +149,7 @@ impl NewPassword {
     }
 }
 
-/// The standard input, read as a password's file is.
+/// Reads a password from the standard input, in the same way as from a password file.
 fn piped(input: impl std::io::Read) -> Result<Secret> {
     let mut bytes = Vec::new();
     let mut input = input.take(INPUT_BYTES_MAX as u64);

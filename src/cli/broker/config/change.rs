@@ -41,7 +41,7 @@ struct Options {
 
 #[derive(Debug, Serialize)]
 struct Changed {
-    /// `None` is the default of all brokers.
+    /// `None` refers to the default for all brokers.
     broker: Option<i32>,
     settings: Vec<Outcome>,
 }
@@ -74,7 +74,8 @@ async fn change(values: Vec<(&str, Option<String>)>, options: &Options) -> Resul
     let Scope { id, reporting } = &options.scope;
     let mut client = reporting.connect.client()?;
     let live = client.metadata(Topics::NONE).await?.brokers;
-    // A broker checks the key stores that are set for it. The settings of a stopped broker can be changed through any other.
+    // Prefer the broker itself, because it validates the key stores that are set for it. The
+    // settings of a stopped broker can be changed through any other broker.
     let own = id.and_then(|id| live.get(&id));
     let (before, asked) = of_brokers(&mut client, id.filter(|_| own.is_some())).await?;
     if let Some(broker) = own {
@@ -84,7 +85,7 @@ async fn change(values: Vec<(&str, Option<String>)>, options: &Options) -> Resul
     let keys: Vec<_> = values.iter().map(|(key, _)| *key).collect();
     let level = id.map_or(OF_ALL_BROKERS, |_| OF_ONE_BROKER);
     let stored = match configs::entries(&mut client, Kind::Broker, &name).await {
-        // Other brokers describe a stopped one only if it has values of its own.
+        // Other brokers describe a stopped broker only if it has values of its own.
         Err(_) if id.is_some() && own.is_none() => Vec::new(),
         stored => stored?,
     };

@@ -88,7 +88,9 @@ impl History {
         history
     }
 
-    /// The largest lag may have been that of a group in a missing part, or on a broker whose history began later, as after a new disk.
+    /// Marks the points whose lag may be too low. The group with the largest lag may be in a
+    /// missing part, or on a broker whose history starts later, for example after a disk
+    /// replacement.
     fn mark_partial_lag(&mut self) {
         let starts = self.events.iter().filter(|it| it.kind == EventKind::Start);
         let whole_since_ms = starts.map(|it| it.since_ms).max();

@@ -83,7 +83,8 @@ fn jaas(user: &str, password: &str) -> String {
     )
 }
 
-/// Its files have no escape for the line breaks of a certificate.
+/// The configuration files of librdkafka cannot escape the line breaks of a certificate, so this
+/// one refers to the trust store by its path.
 fn librdkafka(bootstrap: &str) -> String {
     let mut file = connection(
         "For librdkafka, the clients that are built on it, and `kcat -F`.",

@@ -1,7 +1,10 @@
-//! The directory of a cluster's files, and which of them a run may write (docs/formats/cluster-directory.md).
+//! The directory of a cluster's files, and which of them a run may write
+//! (docs/formats/cluster-directory.md).
 //!
-//! - An *original*, such as a secret, is written once. If it is lost, a new one would lock nodes or clients out, so the run fails.
-//! - Any other file is *generated* from the layout and the originals. It is replaced only while it is as a run has written it.
+//! - An *original*, such as a secret, is written once. If it is lost, a new one would lock nodes or
+//!   clients out, so the run fails.
+//! - Any other file is *generated* from the layout and the originals. It is replaced only if it has
+//!   not been edited since a run wrote it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -26,7 +29,8 @@ struct Manifest {
     originals: BTreeSet<String>,
     /// The CRC-32 of the text that was last generated for each file.
     generated: BTreeMap<String, u32>,
-    /// The same for the files that a run is writing. They remain if it is interrupted.
+    /// The checksums of the files that a run is writing. They stay in the manifest if the run is
+    /// interrupted.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pending: BTreeMap<String, u32>,
 }
@@ -81,7 +85,8 @@ impl Directory {
                 )
             })?
         } else {
-            // The next node would be taken for the first one, and create a second cluster.
+            // Without this check, the next node would be treated as the first one and would create
+            // a second cluster.
             ensure!(
                 !root.join(clients::ADMIN).exists() && !root.join(keys::AUTHORITY).exists(),
                 "{} is missing, but the directory has the files of a cluster: restore it, or choose another directory",
@@ -137,7 +142,8 @@ impl Directory {
         }
     }
 
-    /// Whether the file exists, also if the operator has put it there. Fails if it was lost.
+    /// Whether the file exists, no matter whether a run or the operator created it. Fails if a
+    /// recorded original is missing.
     pub(super) fn has_original(&mut self, file: &str) -> Result<bool> {
         let exists = self.read(file)?.is_some();
         ensure!(
@@ -186,7 +192,8 @@ impl Directory {
         Ok(())
     }
 
-    /// The manifest gets the layout first and the files last, so that repeating an interrupted run completes it.
+    /// Records the layout in the manifest first and the written files last, so that repeating an
+    /// interrupted run completes it.
     pub(super) fn write(&self, layout: &Layout) -> Result<()> {
         let lock = || {
             private_file::create_directory(&self.root)?;

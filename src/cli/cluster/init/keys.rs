@@ -1,4 +1,5 @@
-//! The authority and the secrets of a cluster, and each node's share of them.
+//! The certificate authority and the secrets of a cluster, and the files that each node gets from
+//! them.
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use ottla_config::Secret;
@@ -31,7 +32,8 @@ pub(super) struct Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
-    /// Reads what the directory has, and makes what it has never had.
+    /// Reads the authority and the secrets from the directory, and creates those that it has never
+    /// had.
     pub(super) fn load(
         directory: &mut Directory,
         layout: &'a Layout,

@@ -1,4 +1,4 @@
-//! The nodes and settings of a cluster, as the runs of `ottla cluster init` have given them.
+//! The nodes and settings of a cluster, accumulated over all runs of `ottla cluster init`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ use super::{Options, clients, directory, keys};
 /// The directory that the packaged systemd unit lets a node write to.
 pub(super) const DEFAULT_DATA: &str = "/var/lib/ottla";
 const VOTERS_MAX: usize = 3;
-/// A node's directory has the name of its host, beside these.
+/// A node's directory is named after its host, so a host must not have one of these names.
 const RESERVED: [&str; 6] = [
     clients::ADMIN,
     clients::APPLICATIONS,
@@ -119,7 +119,8 @@ impl Node {
 pub(super) struct Layout {
     /// In the order in which they were added.
     pub(super) nodes: Vec<Node>,
-    /// It outlasts a removed node, because a cluster refuses the id of one that was decommissioned.
+    /// The highest node id ever used. It is kept when that node is removed, because a cluster
+    /// rejects the id of a decommissioned node.
     highest_id: Option<i32>,
     pub(super) aliases: Vec<String>,
     pub(super) settings: BTreeMap<String, String>,
@@ -128,7 +129,8 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// The nodes in `controller.quorum.voters`. They create a cluster only if all of them have none, and any other node only joins.
+    /// The nodes in `controller.quorum.voters`. They create a cluster only if none of them has one
+    /// yet. Any other node can only join.
     pub(super) fn voters(&self) -> &[Node] {
         &self.nodes[..self.nodes.len().min(VOTERS_MAX)]
     }

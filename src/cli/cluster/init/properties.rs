@@ -15,7 +15,7 @@ impl Properties {
         self.0.push(Line::Comment(comment.to_owned()));
     }
 
-    /// Adds a setting, or changes it where it stands.
+    /// Adds a setting, or replaces its value in place.
     pub(super) fn set(&mut self, key: &str, value: impl fmt::Display) {
         let setting = Line::Setting(key.to_owned(), value.to_string());
         match self

@@ -1,4 +1,4 @@
-//! What a run of `ottla cluster init` has written, and what the operator does next.
+//! Reports the files that a run of `ottla cluster init` has written, and the operator's next steps.
 
 use std::io::{self, Write};
 
@@ -62,7 +62,7 @@ impl<'a> Outcome<'a> {
         outcome
     }
 
-    /// A path as a word for a shell.
+    /// Returns the file's path, quoted for a shell if necessary.
     fn word(&self, file: &str) -> String {
         let path = self.directory.path(file).display().to_string();
         if path

@@ -42,7 +42,8 @@ pub(super) fn properties(layout: &Layout, node: &Node) -> Result<String> {
 }
 
 fn add_identity(file: &mut Properties, layout: &Layout, node: &Node) {
-    // On its own machine, a host name often stands for 127.0.1.1, or for a public address that no interface has.
+    // On the machine itself, a host name often resolves to 127.0.1.1, or to a public address that
+    // no interface has.
     let listen = |port| {
         if is_loopback(&node.host) {
             node.address(port)

@@ -1,4 +1,4 @@
-//! What a restore has brought back, or would bring back, and what it leaves out.
+//! Reports what a restore has recovered or would recover, and what it omits.
 
 use std::io::{self, Write};
 

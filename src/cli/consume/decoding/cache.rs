@@ -1,4 +1,5 @@
-//! The schemas that a command has fetched, and the ids for which it got none. The oldest entries make room for new ones.
+//! Caches the schemas that a command has fetched, and the ids whose lookup failed. The oldest
+//! entries are evicted first.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::registry::{Refusal, Registry};
 const ENTRIES_MAX: usize = 2000;
 /// This counts the text of the schemas; parsed, they take several times as much.
 const BYTES_MAX: usize = 4 << 20;
-/// After a failure, the registry is not asked the same question again for this long.
+/// How long a failed lookup is cached before the registry is asked again.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// The outcome of asking for one id.

@@ -1,7 +1,8 @@
-//! What the console shows when the registry has no schema for a record: the result of a pasted schema, or a guess.
+//! Decodes a record for the console when the registry has no schema for it, by using a pasted
+//! schema or by guessing.
 //!
-//! A pasted schema may decode the records of another one to wrong values. It is therefore either tied to one id, or every
-//! record that has an id carries a warning.
+//! A pasted schema may decode records that were written with another schema to wrong values. It is
+//! therefore either tied to one id, or every record that has an id carries a warning.
 
 use anyhow::{Context as _, Result};
 use ottla_schema::{Format, Message, RecordError, Schema, decode_raw_protobuf};
@@ -11,7 +12,7 @@ use serde_json::Value;
 use super::{Framed, Reading, Side};
 use crate::consume::format::Shown;
 
-/// What a page sends as the input of a search.
+/// The input that a console page sends with a search.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Input {
@@ -157,7 +158,7 @@ impl Parsed {
                 ..Reading::default()
             };
         }
-        // Avro data without an id may happen to start like one.
+        // Avro data without an id may happen to start with bytes that look like an id.
         let decoded = framed
             .decode(&self.schema)
             .or_else(|error| bare().map_err(|_| error));

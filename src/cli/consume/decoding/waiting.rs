@@ -1,4 +1,5 @@
-//! The decoder of `ottla consume`. Printing is synchronous, so it waits for a schema as it waits for a full pipe.
+//! The decoder of `ottla consume`. Printing is synchronous, so the decoder blocks while it fetches
+//! a schema, just as printing blocks on a full pipe.
 
 use std::sync::mpsc;
 

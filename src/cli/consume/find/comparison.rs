@@ -9,7 +9,8 @@ use serde_json::Value;
 use super::path::quoted;
 use crate::value::{absolute_moment_ms, moment_ms};
 
-/// Each operator with the orders that meet it. An operator comes before those with which it starts.
+/// Each operator with the orderings that satisfy it. An operator is listed before any operator that
+/// is a prefix of it.
 const OPERATORS: [(&str, &[Ordering]); 7] = [
     ("==", &[Ordering::Equal]),
     ("=", &[Ordering::Equal]),
@@ -139,7 +140,8 @@ impl Comparison {
         }
     }
 
-    /// The wanted text, if it looks as if it was meant as a pattern, another operator or several conditions.
+    /// Returns the expected text if the user probably meant it as a pattern, another operator or
+    /// several conditions.
     pub(super) fn doubtful_text(&self) -> Option<&str> {
         const MARKS: [&str; 7] = ["*", "|", "&&", " and ", " or ", " AND ", " OR "];
         let (Self::Equal(Literal { text, json: None })

@@ -1,4 +1,5 @@
-//! A condition on a field or a header. It remembers how close the records came to it, so that a search can point to a typo.
+//! A condition on a field or a header. It tracks how close the records came to matching, so that a
+//! search can point out a typo.
 
 use std::str::FromStr;
 
@@ -14,7 +15,7 @@ enum Outcome {
     Absent,
     Incomparable,
     Unmet,
-    /// The text says what stands in the way.
+    /// The text explains why the record does not match.
     NearlyMet(&'static str),
     Met,
 }
@@ -197,7 +198,7 @@ impl HeaderCondition {
 mod tests {
     use super::*;
 
-    /// Whether an order meets the condition, and the doubt about it.
+    /// Returns whether a sample order meets the condition, and the condition's warning, if any.
     fn judge(text: &str) -> (bool, Option<String>) {
         let order = serde_json::json!({
             "user": {"id": 7}, "items": [{"name": "tea"}, {"name": "rum"}], "total": 150, "status": "PAID",

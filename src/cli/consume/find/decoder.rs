@@ -1,4 +1,5 @@
-//! Judges records by their decoded keys and values, and counts those that might have matched if they could have been decoded.
+//! Matches records by their decoded keys and values, and counts the undecodable records that might
+//! have matched.
 
 use anyhow::Result;
 use ottla_schema::id::SchemaId;
@@ -13,7 +14,7 @@ use crate::registry::Registry;
 #[derive(Debug, Serialize)]
 pub(super) struct Undecoded {
     pub(super) records: u64,
-    /// The reason for the first of them.
+    /// The decoding error of the first such record.
     pub(super) reason: String,
 }
 
@@ -47,7 +48,7 @@ impl Decoder {
         is_usable
     }
 
-    /// The registry, if a record has named a schema.
+    /// Returns the registry, if any record has had a schema id.
     pub(super) fn used_registry(&self) -> Option<&Registry> {
         (!self.cache.is_empty()).then_some(&self.registry)
     }

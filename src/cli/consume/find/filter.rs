@@ -1,4 +1,4 @@
-//! Which records a search is for. A record must meet every condition that is given.
+//! Selects the records of a search. A record must meet every given condition.
 
 use std::str::FromStr;
 
@@ -12,7 +12,8 @@ use super::condition::{FieldCondition, HeaderCondition};
 use crate::consume::decoding::Reading;
 use crate::consume::format::Shown;
 
-/// A larger value is not parsed, and so has no fields: its tree would take many times its size.
+/// A larger value is not parsed, and so has no fields, because its parsed tree would need many
+/// times as much memory.
 const JSON_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug, Default, clap::Args)]
@@ -57,7 +58,7 @@ impl FromStr for Hex {
 }
 
 pub(super) struct Filter {
-    /// A record needs one of these keys, unless there are none.
+    /// A record must have one of these keys, unless the list is empty.
     keys: Vec<Vec<u8>>,
     decoded_key: Option<Literal>,
     text: Option<Regex>,
@@ -91,7 +92,8 @@ impl Filter {
             && self.has_content(record, &stored, &stored)
     }
 
-    /// Fails if a condition has made sense neither by its syntax nor for any record.
+    /// Fails if a condition has invalid syntax, and no record had a field with that literal name
+    /// either.
     pub(super) fn check_understood(&self) -> Result<()> {
         match self.fields.iter().find_map(FieldCondition::refusal) {
             Some(refusal) => anyhow::bail!("{refusal}"),
@@ -99,7 +101,8 @@ impl Filter {
         }
     }
 
-    /// The conditions that are probably mistaken, judging by the records so far.
+    /// Returns a warning for each condition that is probably a mistake, judging by the records so
+    /// far.
     pub(super) fn doubts(&self) -> Vec<String> {
         let is_narrowed = !self.keys.is_empty() || !self.headers.is_empty() || self.wants_text();
         let scope = if is_narrowed {
@@ -114,7 +117,7 @@ impl Filter {
             .collect()
     }
 
-    /// Every condition sees the record, even after one has failed, so that its doubt is right.
+    /// Checks every condition, even after one has failed, so that the warning of each is accurate.
     pub(super) fn has_headers(&mut self, record: &Shown<'_>) -> bool {
         let mut are_met = true;
         for condition in &mut self.headers {

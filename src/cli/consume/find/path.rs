@@ -62,7 +62,7 @@ fn step(name: &str) -> Step {
 }
 
 fn steps(text: &str) -> Result<Vec<Step>, &'static str> {
-    // A name such as `$type` keeps its sign.
+    // A name such as `$type` keeps its dollar sign.
     let below_root = text
         .strip_prefix('$')
         .filter(|rest| rest.is_empty() || rest.starts_with(['.', '[']));

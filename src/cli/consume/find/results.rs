@@ -1,7 +1,8 @@
-//! What a search has found so far, and what it has to read next (pure).
+//! Tracks the matches of a search, and decides which offsets to read next (pure).
 //!
-//! - The matches of a partition keep the order of their offsets; partitions are merged by time.
-//! - A match that does not fit moves its partition's position back to it: a resumed search misses nothing and repeats nothing.
+//! - The matches of a partition stay in offset order. Partitions are merged by timestamp.
+//! - If a match does not fit in the result, its partition's position moves back to that match. A
+//!   resumed search therefore misses nothing and repeats nothing.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,17 +13,19 @@ use crate::consume::decoding::{Reading, Side};
 use crate::consume::format::Shown;
 use crate::consume::json::json_of;
 
-/// The bytes of all matches, unless there is only one.
+/// The size limit for all matches together. A single match may exceed it.
 const BYTES_MAX: usize = 4 << 20;
-/// A longer key or value is cut, and its record says `"truncated": true`.
+/// A longer key or value is truncated, and its record gets `"truncated": true`.
 const FIELD_BYTES_MAX: usize = 2 << 20;
-/// A backward range grows while it takes fewer bytes than this. At four times as many it is given up for a smaller one.
+/// In a backward search, ranges grow while they are smaller than this many bytes. A range that
+/// reaches four times this size is abandoned for a smaller one.
 const RANGE_BYTES: usize = 2 << 20;
 
 #[derive(Debug)]
 pub(super) struct Match {
     offset: i64,
-    /// The time by which it is merged: its own, unless that would put it before an earlier match of its partition.
+    /// The timestamp used for merging. It is the record's own, unless that would put the match
+    /// before an earlier match of its partition.
     timestamp: i64,
     bytes: usize,
     json: Value,
@@ -88,13 +91,13 @@ impl Match {
 /// The search in one partition.
 #[derive(Debug)]
 pub(super) struct Scan {
-    /// Forwards the next offset to look at, backwards the one after it.
+    /// In a forward search, the next offset to examine. In a backward search, that offset plus one.
     position: i64,
-    /// The position at which nothing is left.
+    /// The position at which the scan is complete.
     limit: i64,
-    /// Offsets in the next range, backwards.
+    /// The number of offsets in the next range of a backward search.
     span: i64,
-    /// Nothing that it could still find would fit.
+    /// Set when no further match from this partition would fit in the result.
     is_done: bool,
     /// In the order of the search.
     matches: VecDeque<Match>,
@@ -111,7 +114,8 @@ impl Scan {
         }
     }
 
-    /// Timestamps need not rise with offsets, but the merge needs times that do.
+    /// Clamps the match's timestamp. Timestamps need not increase with offsets, but the merge
+    /// requires that they do.
     fn in_order(&self, mut next: Match, is_forward: bool) -> Match {
         if let Some(last) = self.matches.back() {
             let later = if is_forward { i64::max } else { i64::min };
@@ -120,7 +124,7 @@ impl Scan {
         next
     }
 
-    /// Takes the last match out again.
+    /// Removes the last match, and moves the position back to it.
     fn give_back(&mut self, is_forward: bool) -> Option<Match> {
         let last = self.matches.pop_back()?;
         self.stop_at(&last, is_forward);
@@ -133,20 +137,20 @@ impl Scan {
     }
 }
 
-/// Offsets of one partition that are read upwards, and what was found in them.
+/// A range of offsets in one partition, and its matches. A range is always read in ascending order.
 #[derive(Debug)]
 pub(super) struct Range {
     pub(super) from: i64,
     pub(super) to: i64,
-    /// What was fetched for it.
+    /// The number of bytes fetched for this range.
     pub(super) bytes: usize,
-    /// Its offsets have left the log.
+    /// Whether the range's offsets have been deleted from the log.
     pub(super) is_gone: bool,
     is_forward: bool,
     count_max: usize,
     matches: VecDeque<Match>,
     match_bytes: usize,
-    /// The match nearest to the kept ones that had no room.
+    /// Of the matches that did not fit, the one nearest to those that were kept.
     left_out: Option<Match>,
     /// The time of the record that is furthest in the search's direction.
     reached: Option<i64>,
@@ -159,7 +163,8 @@ impl Range {
         }
     }
 
-    /// Forwards the first matches are kept, backwards the last.
+    /// Adds a match. If there are too many, a forward search keeps the first ones and a backward
+    /// search keeps the last ones.
     pub(super) fn push(&mut self, found: Match) {
         self.match_bytes += found.bytes;
         self.matches.push_back(found);
@@ -173,12 +178,13 @@ impl Range {
         }
     }
 
-    /// Backwards a range counts only as a whole. Forwards it may end early, and other partitions have their turn.
+    /// A backward search must read the whole range. A forward search may stop early, and move on to
+    /// other partitions.
     pub(super) fn wants_more(&self) -> bool {
         !self.is_forward || self.left_out.is_none()
     }
 
-    /// Whether it goes on with another fetch.
+    /// Whether the range should continue with another fetch.
     pub(super) fn wants_fetch(&self) -> bool {
         if self.is_forward {
             self.bytes == 0
@@ -200,7 +206,8 @@ pub(super) struct Results {
     is_forward: bool,
     count: usize,
     bytes: usize,
-    /// The rank of the best match that had no room. No worse one is taken, so that results have no gaps.
+    /// The rank of the best match that did not fit. Worse matches are rejected, so that the results
+    /// have no gaps.
     cut: Option<i64>,
 }
 
@@ -249,7 +256,7 @@ impl Results {
         })
     }
 
-    /// Takes a range that was read up to `read_to`.
+    /// Adds the matches of a range that was read up to `read_to`.
     pub(super) fn add(&mut self, partition: i32, range: Range, read_to: i64) {
         let is_forward = self.is_forward;
         let Some(scan) = self.scans.get_mut(&partition) else {
@@ -313,7 +320,7 @@ impl Results {
         self.cut = Some(self.cut.map_or(rank, |cut| cut.min(rank)));
     }
 
-    /// Lower comes first.
+    /// A match with a lower rank comes first in the results.
     const fn rank(&self, timestamp: i64) -> i64 {
         if self.is_forward {
             timestamp
@@ -322,7 +329,7 @@ impl Results {
         }
     }
 
-    /// The partition whose last match comes last, and its rank.
+    /// Returns the partition that has the match with the highest rank, and that rank.
     fn worst(&self) -> Option<(i32, i64)> {
         let lasts = self.scans.iter().filter_map(|(partition, scan)| {
             Some((*partition, self.rank(scan.matches.back()?.timestamp)))
@@ -334,7 +341,8 @@ impl Results {
         self.scans.values().any(|scan| scan.position != scan.limit)
     }
 
-    /// The position of each partition, as `--resume` takes them. One that was not searched keeps its `earlier` one.
+    /// Formats the position of each partition for `--resume`. A partition that was not searched
+    /// keeps its `earlier` position.
     pub(super) fn resume(&self, earlier: impl Iterator<Item = (i32, i64)>) -> String {
         let now = self
             .scans
@@ -371,7 +379,8 @@ mod tests {
     /// A record's time, whether it matches, and whether it is large.
     type Log = Vec<(i64, bool, bool)>;
 
-    /// One search from `positions` on, that reads five records of a range at most. Returns partition, offset and time of what it finds.
+    /// Runs one search from `positions`, reading at most five records of each range. Returns the
+    /// partition, offset and timestamp of each match.
     fn page(
         logs: &[Log],
         positions: &mut [i64],

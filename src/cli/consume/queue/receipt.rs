@@ -19,7 +19,8 @@ pub(super) enum Verdict {
     Reject = 3,
 }
 
-/// The acknowledgements are due even if the outcome is an error.
+/// Prints the records and returns their acknowledgements. The caller must send those even if the
+/// outcome is an error.
 pub(super) fn print(
     response: &ShareFetchResponse<'_>,
     metadata: &Metadata,
@@ -62,7 +63,8 @@ pub(super) fn print(
     (topics, outcome.and(refusal))
 }
 
-/// Gives the verdict to the printed offsets. The others are gaps, except those after the point where printing stopped.
+/// Acknowledges the printed offsets with `verdict`. The others become gaps, except those after the
+/// point where printing stopped.
 fn batches(
     lent: &[AcquiredRecords],
     printed: &[i64],

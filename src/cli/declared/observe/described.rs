@@ -1,4 +1,5 @@
-//! Reads the settings that resources have of their own, and the values that their guarded settings would otherwise inherit.
+//! Reads the settings that are set on each resource, and the values that its guarded settings would
+//! otherwise inherit.
 
 use anyhow::{Context as _, Result};
 use ottla_client::{Client, if_denied, told};
@@ -87,7 +88,7 @@ fn values(id: &Id, own_source: &str, entries: &[DescribeConfigsResourceResult<'_
             values.inherited.insert(key.to_owned(), canonical(&text));
         }
     }
-    // Some defaults have a broker setting for each unit, of which the first one with a value counts.
+    // Some defaults have one broker setting per unit. The first of those that has a value applies.
     for key in TOPIC_KEYS {
         let mut synonyms = key.synonyms.iter();
         if let Some(value) =

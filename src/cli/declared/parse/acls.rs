@@ -1,4 +1,5 @@
-//! Reads an `[[acl]]` block, which stands for each of its users with each of its hosts, operations and resources.
+//! Reads an `[[acl]]` block, which declares one ACL for each combination of its users, hosts,
+//! operations and resources.
 
 use core::net::IpAddr;
 
@@ -24,7 +25,7 @@ pub(in crate::declared) const RESOURCES: [(&str, ResourceType); 7] = [
     ("delegation-token", ResourceType::DelegationToken),
     ("token-owner", ResourceType::User),
 ];
-/// Lists multiply, so a small file could otherwise fill the memory.
+/// A block's lists are multiplied out, so a small file could otherwise exhaust the memory.
 const ACLS_MAX: usize = 200_000;
 
 struct Resource {
@@ -150,7 +151,8 @@ impl Parser<'_> {
         Ok(hosts)
     }
 
-    /// A principal with a type is taken as it stands, because an export has to name whatever the cluster holds.
+    /// A principal with a type is used unchanged, because an export must be able to name any
+    /// principal that the cluster holds.
     fn principal(&mut self, item: &Node) -> Result<String> {
         let text = item.text()?;
         if text.ends_with('*') && ![WILDCARD, EVERYBODY].contains(&text) {

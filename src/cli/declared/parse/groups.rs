@@ -1,4 +1,5 @@
-//! Reads a `[group]` or a `[queue]`, which takes the words of `ottla queue create` beside the names of settings.
+//! Reads a `[group]` or a `[queue]`. A queue accepts the option names of `ottla queue create` as
+//! well as the names of settings.
 
 use anyhow::Result;
 use ottla_config::share::{DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS};
@@ -10,7 +11,7 @@ use crate::declared::state::{Declared, Id, Settings};
 use crate::queue::{COPIES_RECORD, DELIVERY_LIMIT, LOCK, RETRY_DELAY};
 use crate::value;
 
-/// Each word with its setting.
+/// Each option name with its setting.
 const WORDS: [(&str, &str); 5] = [
     ("lock", LOCK),
     ("visibility-timeout", LOCK),
@@ -85,7 +86,8 @@ impl Parser<'_> {
     }
 }
 
-/// A declared topic that a queue names as its `dead-letter-topic` accepts the letters.
+/// Enables dead letters on each declared topic that a queue names as its `dead-letter-topic`,
+/// unless the topic sets that value itself.
 pub(super) fn complete_dead_letter_topics(declared: &mut Declared) {
     for name in &declared.dead_letter_topics {
         if let Some(topic) = declared.state.topics.get_mut(name) {

@@ -104,7 +104,7 @@ impl Parser<'_> {
     }
 }
 
-/// One of the words of `ottla schema config`, where DEFAULT means no value.
+/// Parses one of the values that `ottla schema config` accepts. DEFAULT means no value.
 fn choice(node: &Node, words: &[&str]) -> Result<Option<String>> {
     let text = node.text()?;
     match words.iter().copied().find(|word| is_same_key(word, text)) {

@@ -181,7 +181,8 @@ impl Planner<'_> {
         }
         let acls: Vec<_> = before.iter().chain(after.iter()).collect();
         for caller in self.possible_callers(&acls) {
-            // Whoever lacks this permission either is a super user of Apache Kafka or cannot change ACLs at all.
+            // A caller without this permission is either a super user of Apache Kafka or unable to
+            // change ACLs at all.
             if !allows(&before, caller, Operation::Alter, Resource::Cluster) {
                 continue;
             }
@@ -200,7 +201,8 @@ impl Planner<'_> {
         None
     }
 
-    /// Apache Kafka does not say who calls from where. In that case, every principal and address of the ACLs may be the caller's.
+    /// Apache Kafka does not report the caller's principal and address. In that case, the caller
+    /// may have any principal and address that appears in the ACLs.
     fn possible_callers<'b>(&'b self, acls: &[&'b Acl]) -> Vec<Caller<'b>> {
         let known = &self.cluster.caller;
         let of_cluster = acls
@@ -234,7 +236,7 @@ impl Planner<'_> {
     }
 }
 
-/// Whether each resource of `acl` has an ACL among `others`.
+/// Whether every resource that `acl` matches also has an ACL in `others`.
 fn is_covered(acl: &Acl, others: &AclsImage) -> bool {
     let name = match acl.pattern_type {
         PatternType::Literal => acl.name.clone(),

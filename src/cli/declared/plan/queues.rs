@@ -1,4 +1,4 @@
-//! Plans what a queue needs beside its settings.
+//! Plans the steps that a queue needs besides its settings.
 
 use ottla_config::share::{DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS};
 

@@ -1,4 +1,4 @@
-//! The changes that `ottla apply` makes only with `--allow`.
+//! Classifies the changes that `ottla apply` makes only with `--allow`.
 
 use clap::ValueEnum;
 use ottla_config::share::DEAD_LETTER_TOPIC;

@@ -146,7 +146,8 @@ struct Catalog<'a> {
 }
 
 impl<'a> Work<'a> {
-    /// Adds what a declared version needs, or says why the registry cannot have it.
+    /// Adds the work that a declared version needs, or returns the reason why the registry cannot
+    /// accept it.
     fn add(
         &mut self,
         key: Key<'a>,

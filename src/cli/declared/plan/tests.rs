@@ -168,7 +168,8 @@ fn a_change_that_can_lose_something_needs_its_flag() {
     }
 }
 
-/// A file that omitted `min.compaction.lag.ms` had 30 days of history compacted away without a flag.
+/// For example, a file that omits `min.compaction.lag.ms` must not let compaction remove 30 days of
+/// history without a flag.
 #[test]
 fn only_the_direction_that_lets_records_go_sooner_needs_consent() {
     for (key, longer, sooner) in [
@@ -503,7 +504,8 @@ fn absent_deletes_one_resource_by_name() {
     }
 }
 
-/// The advice was to own another team's topic, which removed that team's ACLs. The prefix `kafka-*` also owned those of the cluster.
+/// Owning another team's topic would remove that team's ACLs, so the error advises `owned = false`.
+/// The prefix `kafka-*` must not own the cluster's ACLs either.
 #[test]
 fn a_file_manages_no_acl_that_it_neither_declares_nor_owns() {
     let acl = |user: &str, resource: &str| {

@@ -12,9 +12,9 @@ use crate::group::share;
 
 pub(super) struct Bookmark {
     name: String,
-    /// The first letter that is not done, in each partition.
+    /// The offset of the first unprocessed letter in each partition.
     offsets: BTreeMap<Place, i64>,
-    /// How far retention or a trim had moved each of them when this run began.
+    /// How far retention or a trim had advanced each of those offsets when this run started.
     expired: BTreeMap<Place, i64>,
 }
 

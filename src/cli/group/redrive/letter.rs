@@ -1,4 +1,4 @@
-//! Separates a dead letter into the copy of its record and what the broker has added.
+//! Splits a dead letter into the copy of its record and the fields that the broker added.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -11,10 +11,10 @@ const CLOCK_SKEW_MS: i64 = 60_000;
 
 pub(super) struct Letter {
     pub(super) group: String,
-    /// The partition and the offset of the record that died.
+    /// The partition and the offset of the dead record.
     pub(super) origin: Place,
     pub(super) offset: i64,
-    /// As much of that record as the letter has, with the time of the letter.
+    /// The parts of the dead record that the letter contains, with the letter's timestamp.
     pub(super) record: Record,
     pub(super) has_copy: bool,
 }
@@ -22,7 +22,8 @@ pub(super) struct Letter {
 impl Letter {
     /// Returns `None` for a record that is not a dead letter.
     pub(super) fn parse(mut record: Record) -> Option<Self> {
-        // The record that died may itself be a letter, so only the last header of each name is the broker's.
+        // The dead record may itself be a letter, so only the last header of each name is the
+        // broker's.
         let [topic, partition, offset, group, _, message] = HEADERS.map(|name| {
             let at = record
                 .headers
@@ -47,14 +48,15 @@ impl Letter {
         })
     }
 
-    /// Tells letters apart that name the same offset, because their topic was deleted and created again between them.
+    /// Distinguishes letters that refer to the same offset because their topic was deleted and
+    /// recreated between them.
     pub(super) fn digest(&self) -> u64 {
         let (mut hasher, record) = (DefaultHasher::new(), &self.record);
         (&record.key, &record.value, &record.headers).hash(&mut hasher);
         hasher.finish()
     }
 
-    /// Whether a record has the key and the value that the letter knows of.
+    /// Whether `found` matches the key and the value, as far as the letter contains them.
     pub(super) fn agrees_with(&self, found: &Record) -> bool {
         let own = &self.record;
         if self.has_copy {
@@ -64,8 +66,8 @@ impl Letter {
         }
     }
 
-    /// Whether a record seems to belong to a later topic with the same name. `has_deaths` says whether the group has given up any
-    /// record in the current partition.
+    /// Whether `found` seems to belong to a later topic with the same name. `has_deaths` says
+    /// whether the group has any dead record in the current partition.
     pub(super) fn is_older_than(&self, found: &Record, has_deaths: bool) -> bool {
         let skew = if has_deaths { CLOCK_SKEW_MS } else { 0 };
         self.record.timestamp_ms.saturating_add(skew) < found.timestamp_ms

@@ -44,7 +44,8 @@ type Page = (BTreeMap<i64, Record>, i64);
 pub(super) struct Logs {
     pub(super) client: Client,
     known: Metadata,
-    /// The records that followed the one that was last looked up. Neighbours often die together.
+    /// The records after the one that was last looked up. They are cached because adjacent records
+    /// often fail together.
     ahead: (Place, BTreeMap<i64, Record>),
 }
 
@@ -239,7 +240,8 @@ impl Logs {
         Ok(self.ahead.1.remove(&offset))
     }
 
-    /// Appends a record with the current time, because retention would soon delete one with its old time.
+    /// Appends a record with the current timestamp, because retention would soon delete a record
+    /// with its original one.
     pub(super) async fn write(&mut self, place: &Place, record: &Record) -> Result<()> {
         let headers: Vec<_> = record
             .headers
@@ -254,7 +256,7 @@ impl Logs {
             headers: &headers,
         })?;
         match self.produce(place, builder.clone().build()?.into()).await {
-            // The record's producer must have compressed it.
+            // The original producer must have compressed the record to make it fit.
             Err(error) if code_of(&error) == Some(ErrorCode::MessageTooLarge) => {
                 let builder = builder.compression(Compression::Zstd, CompressionLevels::default());
                 self.produce(place, builder.build()?.into()).await

@@ -1,4 +1,4 @@
-//! Finds the other groups that receive the records which are sent back.
+//! Finds the other groups that will also receive the redriven records.
 
 use std::collections::BTreeSet;
 

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::logs::Place;
 use crate::output::{Report, Table};
 
-/// Further lost records are only counted.
+/// The number of lost records that are reported individually. Further ones are only counted.
 const NAMED_LOSSES_MAX: u64 = 10;
 
 #[derive(Debug, Default, Serialize)]

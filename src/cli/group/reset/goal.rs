@@ -1,4 +1,4 @@
-//! Where a group's offsets are to go.
+//! The target of an offset reset.
 
 use std::str::FromStr;
 
@@ -64,7 +64,7 @@ impl GoalFlags {
                 shift_by: Some(count),
                 ..
             } => Goal::Shift(count),
-            // Clap demands one.
+            // Clap requires one of the flags above.
             _ => bail!("specify the new offsets, for example with --to-earliest"),
         })
     }
@@ -79,7 +79,8 @@ impl FromStr for Age {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let span = text.parse::<Span>().ok();
-        // Months have no length of their own; days are of 24 hours, as for Kafka's tool.
+        // Months have no fixed length, so they are rejected. A day has 24 hours, as in Kafka's
+        // tool.
         let duration =
             span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
         let ms = duration.map(|duration| duration.as_millis());
@@ -101,7 +102,7 @@ pub(super) enum Goal {
     Current,
 }
 
-/// What is known of one partition.
+/// The known offsets of one partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Known {
     pub(super) committed: Option<i64>,
@@ -112,7 +113,7 @@ pub(super) struct Known {
 }
 
 impl Goal {
-    /// The moment that was understood, as RFC 3339.
+    /// The target time in RFC 3339 format, if the target is a timestamp.
     pub(super) fn time(self) -> Option<String> {
         match self {
             Self::TimestampMs(ms) => Some(rfc3339(ms)),
@@ -122,8 +123,9 @@ impl Goal {
         }
     }
 
-    /// What is asked for, and what that is within the log. `None` if it depends on an offset that
-    /// the group does not have. The current offset is kept as it is, as Kafka's tool does.
+    /// Returns the requested offset, and that offset clamped to the log. Returns `None` if the goal
+    /// depends on a committed offset that the group does not have. As in Kafka's tool, the current
+    /// offset is not clamped.
     pub(super) fn resolve(self, known: Known) -> Option<(i64, i64)> {
         let Known {
             committed,

@@ -1,4 +1,5 @@
-//! The switch of a mirror that is no standby. The operator has stopped the source's clients.
+//! The switch of a mirror that is not a standby. The operator must have stopped the source's
+//! clients.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use super::pair::{NO_STANDBY, Pair};
 use crate::mirror::receipt::{Outcome, STILL_WRITTEN};
 use crate::waiting::Waiting;
 
-/// A returned source must accept no record for this long before it is reversed.
+/// A source that is back after an outage must receive no record for this long before it is
+/// reversed.
 const STANDSTILL: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(mut pair: Pair<'_>) -> Result<()> {

@@ -29,7 +29,7 @@ pub(super) struct Pair<'a> {
     pub(super) cluster_id: &'a str,
     /// This cluster's mirror when the command started.
     pub(super) forward: &'a MirrorStatus,
-    /// The name of the mirror that the source gets.
+    /// The name of the reverse mirror on the source.
     pub(super) back: &'a str,
     pub(super) creation: Creation,
     /// Whether another run has done these steps.
@@ -53,7 +53,7 @@ impl<'a> Pair<'a> {
         print(switch, self.options.mirror.reporting.format())
     }
 
-    /// Runs a sync, and fails if the copy lacks something that waiting will not bring.
+    /// Runs a sync, and fails if the copy lacks anything that further waiting would not copy.
     pub(super) async fn check_complete(&mut self) -> Result<()> {
         let synced = send(&mut self.here, &self.forward.name, &Order::Sync).await?;
         ensure!(
@@ -64,7 +64,7 @@ impl<'a> Pair<'a> {
         Ok(())
     }
 
-    /// A planned switch loses no record.
+    /// Fails if the reversal would remove records, because a planned switch must not lose any.
     pub(super) fn check_cuts(&self, reversal: &Outcome<'_>) -> Result<()> {
         ensure!(
             self.was_promoted || reversal.cuts().is_empty(),
@@ -75,7 +75,8 @@ impl<'a> Pair<'a> {
         Ok(())
     }
 
-    /// Even after a promotion, the order finishes the aborts of an interrupted one.
+    /// Sends the order even if the mirror is already promoted, to finish the aborts of an
+    /// interrupted promotion.
     pub(super) async fn promote(&mut self, dry_run: bool) -> Result<Option<Outcome<'a>>> {
         let promotion = Promotion {
             mirror: &self.forward.name,
@@ -97,7 +98,8 @@ impl<'a> Pair<'a> {
         self.reversal(answer, dry_run).await
     }
 
-    /// One dry run of the reversal. It may only say what it waits for.
+    /// Runs one dry run of the reversal, without retrying. The result may report only what the
+    /// reversal is waiting for.
     pub(super) async fn probe_reversal(&mut self) -> Result<Option<Outcome<'a>>> {
         let answer = send(&mut self.there, self.back, &self.creation.order(true, true)).await;
         self.reversal(answer, true).await

@@ -39,7 +39,8 @@ pub(super) async fn run(mut pair: Pair<'_>) -> Result<()> {
         )?;
     }
     switch.dry_run = false;
-    // An earlier run may have ended before every broker knew, and only the order waits for them.
+    // Send the order again. An earlier run may have stopped before every broker knew that the
+    // source is read-only, and only the order waits for that.
     let mut reached = Done {
         is_source_read_only: false,
         is_reversed: pair.was_reversed,
@@ -132,7 +133,8 @@ async fn take_steps<'a>(
     }
 }
 
-/// The source's clients could change it until it became read-only, so the reversal may remove more than was confirmed.
+/// Asks again if the reversal would now remove more than the user confirmed. The source's clients
+/// could still change it until it became read-only.
 async fn confirm_further_losses<'a>(pair: &mut Pair<'a>, switch: &mut Switch<'a>) -> Result<()> {
     let latest = pair.reverse(true).await?;
     let shown = std::mem::replace(&mut switch.reversal, latest);

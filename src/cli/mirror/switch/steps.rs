@@ -30,7 +30,7 @@ pub(super) const fn next(done: Done) -> Step {
     Step::Reverse
 }
 
-/// What the standby says about its promotion.
+/// The state of the standby's promotion, as the standby reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     Following,
@@ -46,7 +46,8 @@ pub(super) enum Standing {
 pub(super) struct Failure {
     /// Whether the source was read-only when the command started.
     pub(super) was_read_only: bool,
-    /// Whether a broker has answered the last order. Otherwise it may still carry it out.
+    /// Whether a broker has answered the last order. If not, the broker may still execute that
+    /// order.
     pub(super) is_order_over: bool,
     /// The state after the failure.
     pub(super) standby: Standing,
@@ -57,7 +58,8 @@ pub(super) struct Failure {
 pub(super) enum Aftermath {
     MakeWritable,
     Promoted,
-    /// An operator wants it so, or the promotion of an interrupted switch may still be under way.
+    /// The source was already read-only. Either an operator wants that, or the promotion of an
+    /// interrupted switch may still be in progress.
     WasReadOnly,
     Uncertain,
 }
