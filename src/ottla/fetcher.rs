@@ -1,10 +1,13 @@
-//! Fetches from the leaders what this broker's followers lack.
+//! Fetches records from the partitions' leaders for this broker's follower replicas.
 //!
-//! - A follower is a Kafka consumer of its leader with a few fields more: its fetch offset acknowledges all below (R4).
-//! - A partition always belongs to the same one of `num.replica.fetchers` threads.
-//! - A thread has one task and one connection for each leader, with a window of fetches in flight (decision 0013). Replicas outside
-//!   the ISR have a second task and connection, so that no producer waits behind their copies.
-//! - It decides nothing about a log: it asks from where the partition's view says, and brings back what the leader said.
+//! - A follower fetches like a Kafka consumer, with a few more fields. Its fetch offset
+//!   acknowledges all records below that offset (R4).
+//! - A partition always belongs to the same one of the `num.replica.fetchers` threads.
+//! - A thread has one task and one connection for each leader, with a window of fetches in flight
+//!   (decision 0013). Replicas outside the ISR use a second task and connection, so that their
+//!   catch-up traffic does not delay producers.
+//! - The fetcher makes no decisions about a log. It fetches from the position in the partition's
+//!   view, and passes the leader's answer to the replica.
 
 mod answer;
 mod exchange;
@@ -39,7 +42,7 @@ use crate::task;
 use crate::telemetry::problems::Problems;
 use crate::throttle::Throttle;
 
-/// What every fetch needs.
+/// The settings and handles that all fetcher tasks share.
 struct Settings {
     me: BrokerId,
     /// The settings that the node was started with.
@@ -56,7 +59,8 @@ struct Settings {
     bytes_min: i32,
     response_bytes_max: i32,
     partition_bytes_max: i32,
-    /// The largest answer: one batch comes whole, however long it is.
+    /// The size limit of a response. It exceeds `response_bytes_max`, because the leader never
+    /// splits a batch, however large the batch is.
     frame_bytes_max: usize,
 }
 
@@ -65,11 +69,13 @@ struct Settings {
 pub struct Fetchers(Runner);
 
 impl Fetchers {
-    /// Starts the threads that carry orders out. `broker_epoch` is this broker's registration, once there is one; `throttle`
-    /// is for replicas that are not in sync.
+    /// Starts the fetcher threads, which execute `orders`.
+    ///
+    /// `broker_epoch` returns this broker's epoch once it is registered. `throttle` applies to
+    /// replicas that are not in sync.
     ///
     /// # Errors
-    /// The system refuses a thread or a timer.
+    /// Fails if the operating system cannot create a thread or a timer.
     pub fn start(
         config: &NodeConfig,
         security: ClientSecurity,
@@ -134,21 +140,22 @@ impl Fetchers {
         Ok(Self(runner))
     }
 
-    /// Stops fetching; what was received is with its partitions.
+    /// Stops fetching. Records that were already received have been passed to their partitions.
     pub fn stop(self) {
         self.0.stop();
     }
 }
 
-/// Which of `count` threads fetches a partition. A topic's partitions take turns.
+/// Which of `count` threads fetches a partition. A topic's partitions are assigned round-robin.
 fn thread_of(key: ReplicaKey, count: usize) -> usize {
     // Topic ids are random, so topics begin at different threads.
     let [.., start] = key.topic.to_bytes();
     (usize::from(start) + key.partition.get().unsigned_abs() as usize) % count
 }
 
-/// Passes each order on to its thread, if that is among `others`, or else to the task that fetches from its leader. Ends when all
-/// senders of orders are gone.
+/// Forwards each order to the partition's thread, if that thread is among `others`. Otherwise
+/// passes the order to this thread's task for the partition's leader. Returns when all senders of
+/// orders have been dropped.
 async fn deal(
     settings: Arc<Settings>,
     mut orders: mpsc::UnboundedReceiver<FetchOrder>,

@@ -1,4 +1,4 @@
-//! What a leader's answer about one partition means to the follower.
+//! Interprets a leader's answer about one partition for the follower.
 
 use bytes::Bytes;
 use ottla_storage::batch::Batches;
@@ -8,8 +8,10 @@ use crate::replica::following::{Answer, LeaderState};
 use crate::wire::messages::fetch::PartitionData;
 use crate::wire::records::Records;
 
-/// What the leader said of a partition without an error. Where the logs part it says how far its own is committed, too,
-/// and that is not true of this one (KAFKA-14704).
+/// Converts the leader's answer about a partition, which must not have an error code.
+///
+/// An answer that reports diverging logs also has the leader's high watermark. That value is
+/// dropped, because it is not valid for the follower's log (KAFKA-14704).
 pub fn said(frame: &Bytes, data: &PartitionData<'_>) -> Answer {
     if let Some((epoch, end)) = diverging(data) {
         return Answer::Diverged { epoch, end };
@@ -41,7 +43,7 @@ fn offset(raw: i64) -> Offset {
     Offset::from_wire(raw).unwrap_or_default()
 }
 
-/// Where a log ends once these records are in it.
+/// The end offset of a log that ends at `end`, after `records` are appended to it.
 pub(super) fn end_after(end: Offset, records: &[u8]) -> Offset {
     let last = Batches::new(records).map_while(Result::ok).last();
     last.map_or(end, |last| last.header().next_offset())
@@ -55,8 +57,8 @@ mod tests {
     use super::*;
     use crate::wire::messages::fetch::EpochEndOffset;
 
-    /// KAFKA-14704: a former leader took the high watermark from the very answer that told it to truncate, and showed
-    /// records as committed that were about to go.
+    /// KAFKA-14704: a former leader must not take the high watermark from the answer that tells it
+    /// to truncate. It would show records as committed that it is about to remove.
     #[test]
     fn an_answer_that_says_the_logs_part_brings_no_high_watermark() {
         let data = PartitionData {
@@ -86,7 +88,8 @@ mod tests {
         );
     }
 
-    /// Producers waited for a replica that was held back although each answer brought all that its leader had.
+    /// A replica has caught up when an answer brings all of its leader's records. If the throttle
+    /// still held it back, producers would wait for it.
     #[test]
     fn who_gets_the_rest_with_an_answer_has_caught_up() {
         let mut batch = BatchBuilder::new();

@@ -1,4 +1,4 @@
-//! The requests of a follower, and the connection that they go over.
+//! Connects a follower to its leader, and builds and sends its requests.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -29,16 +29,16 @@ const BRIEF_WAIT: Duration = Duration::from_millis(10);
 const LATEST: i64 = -1;
 const EARLIEST_LOCAL: i64 = -4;
 
-/// Why a leader gave no answer that is one.
+/// Why a request to a leader got no valid answer.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ExchangeError {
-    /// The metadata has no address for it.
+    /// The metadata have no address for the leader on the replication listener.
     #[error("broker {0} has no address on the listener {1}")]
     Address(BrokerId, String),
-    /// The connection.
+    /// The connection failed.
     #[error(transparent)]
     Peer(#[from] PeerError),
-    /// The bytes of the answer.
+    /// The answer cannot be decoded.
     #[error("the response is malformed: {0}")]
     Decode(#[from] DecodeError),
 }
@@ -54,7 +54,7 @@ pub(super) async fn connect(
     let no_address = || ExchangeError::Address(leader, settings.listener.clone());
     let endpoint = endpoint.ok_or_else(no_address)?;
     let limits = PeerLimits {
-        // A full window, and as many fetches again that bring new positions.
+        // Room for a full window, and for as many further fetches that report new positions.
         in_flight_count: 2 * FETCH_COUNT_MAX as usize,
         response_bytes: settings.frame_bytes_max,
         connect: Duration::from_secs(1),
@@ -64,7 +64,7 @@ pub(super) async fn connect(
     Ok(PeerConnection::open(address, limits, &settings.security).await?)
 }
 
-/// Sends a fetch. The answer begins with its header.
+/// Sends a fetch. The frame of the awaited answer still includes the response header.
 pub(super) async fn fetch(
     settings: &Settings,
     connection: &PeerConnection,
@@ -89,7 +89,8 @@ pub(super) async fn fetch(
         .await?)
 }
 
-/// Both ends are ottla: the newest version that this one serves.
+/// Builds a request header. The leader is an ottla broker too, so the header uses the newest
+/// version that this broker serves.
 pub(super) fn header(api: ApiKey, correlation_id: i32) -> RequestHeader<'static> {
     RequestHeader {
         api,
@@ -99,7 +100,7 @@ pub(super) fn header(api: ApiKey, correlation_id: i32) -> RequestHeader<'static>
     }
 }
 
-/// A reader behind the header of the answer to a fetch.
+/// Returns a reader that is positioned after the header of a fetch response.
 pub(super) fn fetch_body(frame: &[u8]) -> Result<Reader<'_>, DecodeError> {
     let mut reader = Reader::new(frame);
     decode_response_header(&mut reader, ApiKey::Fetch, ApiKey::Fetch.served().max)?;
@@ -160,7 +161,8 @@ fn fetch_request<'a>(
     }
 }
 
-/// Where the leader's log starts and ends; `None` if it does not say.
+/// Asks the leader for the start and the end of its local log. Returns `None` if the leader does
+/// not report both.
 pub(super) async fn bounds(
     settings: &Settings,
     connection: &PeerConnection,

@@ -35,21 +35,23 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_
 /// A leader answers each incremental fetch after `replica.fetch.wait.max.ms` at the latest. If nothing arrives for this much longer, the
 /// connection is replaced: a firewall may have forgotten it.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// How long a node that is not registered waits.
+/// The pause before the task checks again whether this broker has registered.
 const UNREGISTERED: Duration = Duration::from_millis(20);
 
 struct Leader {
     settings: Arc<Settings>,
     id: BrokerId,
     orders: mpsc::UnboundedReceiver<FetchOrder>,
-    /// Nobody gives orders any more.
+    /// Whether the channel of orders has closed.
     is_ended: bool,
-    /// Every partition was taken away since the connection was opened. The leader may be gone then, and its next process must not
-    /// wait for this connection to time out.
+    /// Whether the task has run out of partitions at some time since the connection was opened. The
+    /// leader may have exited then, and fetching from its next process must not wait for this
+    /// connection to time out.
     is_deserted: bool,
     partitions: Partitions,
     gauge: Gauge,
-    /// The timer stays set when its deadline moves on, because that happens with every answer.
+    /// The timer and its deadline. The timer is not reset when the wanted deadline becomes later,
+    /// because that happens with every answer.
     timer: Option<(MonoMillis, Pin<Box<Sleep>>)>,
     /// A second connection for the rare other requests, which would otherwise wait behind the fetches.
     aside: Option<PeerConnection>,
@@ -57,7 +59,7 @@ struct Leader {
     reporter: Reporter,
 }
 
-/// Runs until nobody gives orders any more.
+/// Fetches from the leader `id` until the channel of orders closes.
 pub(super) async fn run(
     settings: Arc<Settings>,
     id: BrokerId,
@@ -114,7 +116,7 @@ impl Leader {
         self.fetch(&connection).await
     }
 
-    /// Takes the orders that are there, and looks at the partitions that have changed.
+    /// Applies the queued orders, and examines the partitions that have changed.
     fn look(&mut self) {
         while let Ok(order) = self.orders.try_recv() {
             self.take(Some(order));
@@ -169,7 +171,7 @@ impl Leader {
         }
     }
 
-    /// Sends fetches and takes in their answers, until the connection is of no more use.
+    /// Sends fetches and processes their answers, until the connection has to be closed.
     async fn fetch(&mut self, connection: &PeerConnection) -> Result<(), ExchangeError> {
         let settings = self.settings.clone();
         let (mut pipeline, mut heard_at) = (Pipeline::default(), clock::mono());
@@ -243,7 +245,8 @@ impl Leader {
         Ok(())
     }
 
-    /// Takes orders while `work` runs, and gives it up if the leader is deserted.
+    /// Keeps applying orders while `work` runs. Cancels `work` and returns `None` once
+    /// `is_deserted` is set.
     async fn unless_deserted<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         tokio::pin!(work);
         while !self.is_deserted {
@@ -268,7 +271,7 @@ impl Leader {
         self.rest(pause).await;
     }
 
-    /// Takes in the answer to the oldest fetch. Returns whether the connection is still of use.
+    /// Processes the answer to the oldest fetch. Returns whether the connection is still usable.
     async fn answered(
         &mut self,
         pipeline: &mut Pipeline,
@@ -311,7 +314,8 @@ impl Leader {
             }
         }
         self.partitions.end_answer();
-        // A full fetch says more about the number of partitions than about the link.
+        // Full fetches are not measured, because their duration depends more on the number of
+        // partitions than on the link.
         if let Ok(held) = held
             && pipeline.is_settled()
         {
@@ -323,7 +327,8 @@ impl Leader {
         Ok(true)
     }
 
-    /// The leader has lost the session, or does not know this broker's registration yet.
+    /// Handles an error for a whole fetch. Pauses unless the leader has only lost the session. The
+    /// leader may not know this broker's registration yet, for example.
     async fn refused(&mut self, code: ErrorCode) {
         let is_lost = matches!(
             code,
@@ -335,7 +340,8 @@ impl Leader {
         }
     }
 
-    /// What one partition's answer means to its replica, if anything.
+    /// Converts the leader's answer about one partition into an `Answer` for its replica. Returns
+    /// `None` if the answer is stale, or is an error that calls for a retry.
     async fn understand(
         &mut self,
         frame: &Bytes,

@@ -1,13 +1,18 @@
-//! The partitions that are fetched from one leader, and what the next fetch says of them.
+//! Tracks the partitions that are fetched from one leader, and their positions for the next fetch.
 //!
-//! - Only a partition that has changed, has got an answer, or whose pause is over is looked at. An idle one costs nothing.
-//! - A partition that got records and did not move, or an error, is left alone for a while, longer each time.
-//! - A partition's answers form a *stream*, in which each continues the previous one. If the log does anything but append them, the
-//!   stream ends. Its remaining answers are discarded, and a new stream begins at the log's end (R13).
-//! - One whose log is being opened or truncated leaves the session until it is ready. One that is being flushed goes on appending and
-//!   acknowledges what is flushed, unless the leader would then send it the same records again.
+//! - A partition is examined only when it has changed, has received an answer, or has reached the
+//!   end of a pause. An idle partition costs nothing.
+//! - A partition backs off, for longer each time, after an error or after an answer that did not
+//!   advance its log as expected.
+//! - A partition's answers form a *stream*, in which each continues the previous one. If the log
+//!   does anything but append them, the stream ends. Its remaining answers are discarded, and a new
+//!   stream begins at the log's end (R13).
+//! - A partition leaves the fetch session while its log is being opened or truncated. During a
+//!   flush it keeps appending, and acknowledges the flushed records, unless the leader would then
+//!   send the same records again.
 //!
-//! Time comes in with each call, and nothing here does I/O, so the simulator runs this code as it is.
+//! The caller passes in the time, and nothing here does I/O, so the simulator runs this code
+//! unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,16 +39,16 @@ use crate::wire::messages::fetch::PartitionData;
 /// The longest is the default of `replica.fetch.backoff.ms`.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
-/// A stream ends when it has brought this much during one flush. Each flush could otherwise take longer than the last, and other logs
-/// wait for it.
+/// A stream ends once it has delivered this many bytes during one flush. Otherwise each flush could
+/// take longer than the previous one, while other logs wait for it.
 const UNFLUSHED_BYTES_MAX: usize = 16 << 20;
 
-/// What holds back the copies of replicas that are not in sync.
+/// The replication throttle for replicas that are not in sync, and the context to apply it.
 #[derive(Clone, Copy, Debug)]
 pub struct Limit<'a> {
-    /// This broker's rate as a follower.
+    /// The limit on this broker's rate as a follower.
     pub throttle: &'a Throttle,
-    /// The metadata that say which replicas it is for.
+    /// The metadata, which determine the replicas that are throttled.
     pub image: &'a MetadataImage,
     /// This broker.
     pub me: BrokerId,
@@ -64,10 +69,11 @@ struct Followed {
     leader_epoch: LeaderEpoch,
     stream: Option<Stream>,
     is_paused: bool,
-    /// When it is looked at again, whether or not it has changed.
+    /// When the partition is examined again, even if it has not changed.
     timer: Option<MonoMillis>,
     backoff: Backoff,
-    /// Whether the last answer brought all that is committed, while a throttle was set.
+    /// Whether the last answer reached the leader's high watermark. Always false while no throttle
+    /// is set.
     has_caught_up: bool,
     _watching: Watching,
 }
@@ -78,15 +84,17 @@ type End = (Offset, Option<LeaderEpoch>);
 #[derive(Clone, Copy, Debug)]
 struct Stream {
     id: i32,
-    /// Where the stream's answers have brought the log.
+    /// The end of the log after the stream's answers so far.
     end: End,
-    /// How far the log may be acknowledged, and the bytes that were appended since that last moved.
+    /// The offset up to which the follower may acknowledge. `unflushed_bytes` counts the bytes that
+    /// were appended since this offset last changed.
     acknowledged: Offset,
     unflushed_bytes: usize,
 }
 
 impl Stream {
-    /// The stream of a log that now stands here, unless it has to end.
+    /// Updates the stream for the log's current end and acknowledged offset. Returns `None` if the
+    /// stream has to end.
     fn at(self, end: End, acknowledged: Offset) -> Option<Self> {
         let unflushed_bytes = if acknowledged == self.acknowledged {
             self.unflushed_bytes
@@ -101,15 +109,16 @@ impl Stream {
     }
 }
 
-/// Where a partition stands.
+/// Whether a partition can be fetched, and from which position.
 enum Standing {
-    /// Its log takes records at this end. The position, which has no stream yet, is lower while a flush is under way.
+    /// The log accepts records at this end. The position has no stream id yet, and is below the end
+    /// during a flush.
     At(End, Position),
     /// Its log is not open.
     Closed,
-    /// Its log is being made, truncated or moved.
+    /// The log is being created, truncated or moved.
     Busy,
-    /// It does not follow this leader in this epoch.
+    /// The replica does not follow this leader in this epoch.
     Elsewhere,
 }
 
@@ -150,15 +159,18 @@ pub struct Partitions {
     last_stream_id: i32,
     /// Whether the leader sends ahead of the acknowledgements in this session.
     is_pipelined: bool,
-    /// The partitions that the throttle is for, and the metadata by which all were last searched for them.
+    /// The throttled partitions. `throttled_by` is the version of the metadata from which the set
+    /// was last rebuilt.
     throttled: BTreeSet<ReplicaKey>,
     throttled_by: Option<ImageVersion>,
-    /// The leader's last state of each partition whose replica is not aligned yet: the answer told it to truncate, or came
-    /// while its log was closed. The session does not name an idle partition again.
+    /// The last reported leader state for each partition whose replica is not aligned yet, because
+    /// the answer told it to truncate or arrived while its log was closed. The state is kept
+    /// because a fetch session does not report an idle partition again.
     unaligned: BTreeMap<ReplicaKey, LeaderState>,
-    /// Those of them that the answer which is being taken in has not named so far.
+    /// The entries from `unaligned` whose partitions the current answer has not mentioned so far.
     omitted: BTreeMap<ReplicaKey, LeaderState>,
-    /// Whether that answer is to a hurry. It then repeats old positions and has hardly any records.
+    /// Whether the current answer belongs to a `Purpose::Hurry` fetch. Such an answer repeats old
+    /// positions and has hardly any records.
     is_hurried: bool,
 }
 
@@ -181,7 +193,8 @@ impl Default for Partitions {
 }
 
 impl Partitions {
-    /// Takes a partition in. An order that repeats a known one changes nothing.
+    /// Starts fetching a partition. Does nothing if the same replica is already followed in this
+    /// leader epoch.
     pub fn follow(&mut self, now: MonoMillis, replica: Arc<Replica>, leader_epoch: LeaderEpoch) {
         let key = replica.key();
         if self.all.get(&key).is_some_and(|known| {
@@ -205,7 +218,7 @@ impl Partitions {
         self.look_at(now, key);
     }
 
-    /// Fetches a partition no more.
+    /// Stops fetching a partition.
     pub fn stop(&mut self, key: ReplicaKey) {
         self.set_timer(key, None);
         self.all.remove(&key);
@@ -224,9 +237,10 @@ impl Partitions {
         self.all.get(&key).map(|followed| &followed.replica)
     }
 
-    /// Looks at the partitions that have changed or whose time has come, and leaves out those that the throttle holds back.
+    /// Examines the partitions that have changed or whose timers have expired, and pauses those
+    /// that the throttle holds back.
     pub fn look(&mut self, now: MonoMillis, limit: Limit<'_>) {
-        // This list is never abandoned.
+        // `take` cannot fail, because a list with unlimited patience is never abandoned.
         let mut due = self.news.take(usize::MAX).unwrap_or_default();
         while let Some(&(_, key)) = self.timers.first().filter(|(at, _)| *at <= now) {
             self.timers.pop_first();
@@ -253,7 +267,7 @@ impl Partitions {
         let stream = followed.stream.take();
         let Standing::At(end, position) = standing else {
             if matches!(standing, Standing::Closed) {
-                // A log that could not be opened publishes nothing, so it is asked for again.
+                // A failed attempt to open the log publishes no change, so a timer retries it.
                 self.set_timer(key, Some(now.saturating_add(OPEN_PAUSE)));
             }
             return self.session.want(key, None);
@@ -264,7 +278,8 @@ impl Partitions {
             _ if is_flushing => return self.session.want(key, None),
             _ => {
                 if self.is_pipelined {
-                    // The answers on their way say nothing about the new stream by leaving it out.
+                    // The answers in flight predate the new stream. If they omit the partition,
+                    // that does not show that the logs agree.
                     self.unaligned.remove(&key);
                 }
                 self.last_stream_id = epoch_after(self.last_stream_id);
@@ -294,7 +309,7 @@ impl Partitions {
         }
     }
 
-    /// Pauses the copies that the throttle is for, while nothing may pass.
+    /// Pauses the throttled partitions that have not caught up, while the throttle admits no bytes.
     fn hold_back(&mut self, now: MonoMillis, limit: Limit<'_>) {
         if !limit.throttle.is_set() {
             (self.throttled, self.throttled_by) = (BTreeSet::new(), None);
@@ -335,12 +350,12 @@ impl Partitions {
         self.timers.extend(at.map(|at| (at, key)));
     }
 
-    /// When [`Partitions::look`] has something to do although no partition changes.
+    /// When [`Partitions::look`] must be called next, even if no partition changes.
     pub fn next_look(&self) -> Option<MonoMillis> {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// Is ready once [`Partitions::look`] has a change to look at.
+    /// Returns `Ready` once a partition has changed, so that [`Partitions::look`] has work to do.
     pub fn poll_news(&self, waker: &Waker) -> Poll<()> {
         self.news.poll_weight(1, waker)
     }
@@ -363,10 +378,11 @@ impl Partitions {
         self.is_pipelined = is_pipelined;
     }
 
-    /// The next fetch.
+    /// Builds the next fetch.
     pub fn ask(&mut self) -> Ask {
         let mut ask = self.session.ask();
-        // A partition that a full fetch leaves out and that has no timer is busy.
+        // A partition that a full fetch omits and that has no timer is busy. It will be ready soon,
+        // so the leader should hold this fetch only briefly.
         let is_sessionless = ask.may_wait() && ask.session_epoch == 0;
         if is_sessionless && ask.named.len() + self.timers.len() < self.all.len() {
             ask.purpose = Purpose::Brief;
@@ -374,31 +390,33 @@ impl Partitions {
         ask
     }
 
-    /// Whether there is a position that the fetch which is out does not know.
+    /// Whether a partition has a position that no fetch has reported yet.
     pub fn has_new_position(&self) -> bool {
         self.session.has_new_position()
     }
 
-    /// A fetch that makes the leader answer the one that is out, if that has a session.
+    /// Builds a fetch that makes the leader answer the pending fetch at once. Returns `None` if
+    /// there is no session.
     pub fn hurry(&self) -> Option<Ask> {
         self.session.hurry()
     }
 
-    /// The next fetch is a full one.
+    /// Makes the next fetch a full fetch.
     pub fn reset(&mut self) {
         self.session.reset();
         self.is_pipelined = false;
     }
 
-    /// Begins to take in an answer without an error. Call [`Partitions::hear`] for each of its partitions, and then
-    /// [`Partitions::end_answer`].
+    /// Starts processing an answer that has no top-level error. Call [`Partitions::hear`] for each
+    /// of its partitions, and then [`Partitions::end_answer`].
     pub fn begin_answer(&mut self, ask: &Ask, session_id: i32) {
         self.session.answered(ask, session_id);
         self.is_hurried = ask.purpose == Purpose::Hurry;
         self.omitted.append(&mut self.unaligned);
     }
 
-    /// The position for which the leader's next answer is expected, unless the stream that it was asked for has ended.
+    /// The position at which the leader's next answer should continue. Returns `None` if the stream
+    /// of the last request has ended.
     pub fn asked(&self, key: ReplicaKey) -> Option<Position> {
         let (stream, asked) = self.all.get(&key)?.stream.zip(self.session.asked(key))?;
         let (offset, last_epoch) = if self.is_pipelined {
@@ -413,7 +431,8 @@ impl Partitions {
         })
     }
 
-    /// The position that `data` answers, unless it is left over from an earlier stream. Older releases name no stream.
+    /// The position that `data` answers, or `None` if `data` belongs to an earlier stream. Leaders
+    /// of older releases send no stream id.
     pub(super) fn answered(&self, key: ReplicaKey, data: &PartitionData<'_>) -> Option<Position> {
         let asked = self.asked(key)?;
         if data.stream.id == 0 {
@@ -423,7 +442,8 @@ impl Partitions {
         (data.stream.id == asked.stream_id).then_some(Position { offset, ..asked })
     }
 
-    /// Brings one partition's answer to its replica. `answer` is what `data` means, or `None` if it is an error to wait out.
+    /// Passes one partition's answer to its replica. `answer` is the interpretation of `data`, or
+    /// `None` for an error after which the partition backs off.
     pub fn hear(
         &mut self,
         now: MonoMillis,
@@ -457,7 +477,8 @@ impl Partitions {
         };
         followed.stream = None;
         let expected = end_after(asked.offset, records);
-        // Its leader may be about to let it in, and producers wait for it from then on.
+        // A replica that has caught up is exempt from the throttle. The leader may be about to add
+        // it to the ISR, and producers wait for it from then on.
         followed.has_caught_up = limit.throttle.is_set()
             && !data.error_code.is_error()
             && ((self.is_hurried && followed.has_caught_up)
@@ -489,7 +510,7 @@ impl Partitions {
         self.look_at(now, key);
     }
 
-    /// Leaves a partition alone for a while.
+    /// Pauses a partition, for longer after each consecutive failure.
     fn back_off(&mut self, now: MonoMillis, key: ReplicaKey) {
         if let Some(followed) = self.all.get_mut(&key) {
             let pause = followed.backoff.fail();
@@ -497,8 +518,8 @@ impl Partitions {
         }
     }
 
-    /// Gives each replica that is not aligned the answer that the leader implied by leaving its partition out: the logs agree, and
-    /// nothing has changed.
+    /// Finishes an answer. By omitting a partition, the leader implies that the logs agree and that
+    /// nothing has changed. This passes that implied answer to each unaligned replica.
     pub fn end_answer(&mut self) {
         for (key, state) in std::mem::take(&mut self.omitted) {
             let Some(replica) = self.replica(key) else {

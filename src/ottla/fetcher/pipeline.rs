@@ -1,7 +1,9 @@
-//! The fetches that are in flight on one connection, and when the next one is sent (decision 0013).
+//! Tracks the fetches in flight on one connection, and decides when to send the next one (decision
+//! 0013).
 //!
-//! Each fetch acknowledges what the follower has, and allows the leader one more answer. A leader of an older release, or one that
-//! keeps no session, gets one fetch at a time. Nothing here does I/O, so the simulator runs this code as it is.
+//! Each fetch acknowledges the follower's records, and allows the leader to send one more answer. A
+//! leader that runs an older release or keeps no session gets one fetch at a time. Nothing here
+//! does I/O, so the simulator runs this code unchanged.
 
 use std::collections::VecDeque;
 
@@ -13,18 +15,18 @@ use crate::broker::fetch_session::Grant;
 /// What a follower does next on its connection.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It sends this fetch.
+    /// Send this fetch.
     Send(Ask, Grant),
-    /// It waits for an answer or for a change of a partition.
+    /// Wait for an answer, or for a partition to change.
     Wait,
-    /// It gives up the connection, because nothing else ends the wait of a fetch without a session.
+    /// Close the connection. That is the only way to interrupt a waiting fetch that has no session.
     Disconnect,
 }
 
-/// What an answer without an error says as a whole.
+/// A summary of a fetch response that has no top-level error.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Accepted {
-    /// The session, or 0.
+    /// The id of the fetch session, or 0 if the leader keeps none.
     pub session_id: i32,
     /// Whether the leader has understood the grant.
     pub takes_grants: bool,
@@ -39,7 +41,8 @@ pub struct Pipeline {
     out: VecDeque<Ask>,
     /// The number of fetches in the last grant.
     granted_count: u32,
-    /// Whether records have arrived since the last fetch. They take up the leader's window until the next one.
+    /// Whether records have arrived since the last fetch was sent. They count against the leader's
+    /// window until the next fetch confirms them.
     must_confirm: bool,
     /// Whether the last answer was to an incremental fetch. Until then, the leader looks at every partition for each fetch.
     is_settled: bool,
@@ -55,9 +58,11 @@ impl Pipeline {
         };
         let in_flight = u32::try_from(self.out.len()).unwrap_or(u32::MAX);
         let has_news = partitions.has_new_position();
-        // The leader would otherwise let each surplus fetch wait its full time, and hear nothing from this follower meanwhile.
+        // Report a smaller window at once. Otherwise the leader would hold each surplus fetch for
+        // its full wait time, and hear nothing from this follower meanwhile.
         let has_shrunk = window.fetch_count < self.granted_count && in_flight < 2 * FETCH_COUNT_MAX;
-        // A position that no answer has caused, as after a flush, need not wait for a free place.
+        // A new position that no answer has caused, for example after a flush, is sent even if the
+        // window is full.
         let is_due = in_flight < window.fetch_count
             || self.must_confirm
             || has_shrunk
@@ -98,12 +103,13 @@ impl Pipeline {
         self.is_settled
     }
 
-    /// Whether a leader that works will answer, even if this follower sends nothing more.
+    /// Whether a healthy leader will answer, even if this follower sends nothing more.
     pub fn expects_answer(&self) -> bool {
         !self.out.is_empty() && !self.must_confirm
     }
 
-    /// The oldest fetch has its answer. Call [`Partitions::hear`] for each of its partitions, and then [`Partitions::end_answer`].
+    /// Records the successful answer to the oldest fetch. Call [`Partitions::hear`] for each of its
+    /// partitions, and then [`Partitions::end_answer`].
     pub fn accepted(&mut self, partitions: &mut Partitions, answer: Accepted) {
         if let Some(ask) = self.out.pop_front() {
             self.is_settled = ask.session_epoch != 0;
@@ -113,7 +119,8 @@ impl Pipeline {
         }
     }
 
-    /// The leader has refused the oldest fetch. Returns whether the connection is still of use.
+    /// Records that the leader has refused the oldest fetch. Returns whether the connection is
+    /// still usable.
     #[must_use]
     pub fn refused(&mut self, partitions: &mut Partitions) -> bool {
         self.out.pop_front();
@@ -121,7 +128,8 @@ impl Pipeline {
             partitions.reset();
             return true;
         };
-        // A fetch that is hurried while it waits is refused, and the next answer says everything.
+        // The leader refuses a waiting fetch when a `Hurry` fetch replaces it. Nothing is lost,
+        // because the answer to the `Hurry` fetch covers the same partitions.
         next.purpose == Purpose::Hurry
     }
 }

@@ -1,7 +1,10 @@
-//! A fetch session as the follower keeps it (KIP-227): what the leader believes is asked for. Pure.
+//! The follower's side of a fetch session (KIP-227). It tracks the positions that the leader has
+//! cached. Pure.
 //!
-//! - An incremental fetch names what is different from the last one. What it doesn't name the leader asks itself again.
-//! - Whatever goes wrong, the next fetch is a full one: nothing depends on a session but bytes.
+//! - An incremental fetch names only the changes since the last fetch. The leader reuses the cached
+//!   positions of the other partitions.
+//! - After any failure, the next fetch is a full fetch. A session only saves bytes, and correctness
+//!   does not depend on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +12,10 @@ use ottla_storage::{LeaderEpoch, Offset};
 
 use crate::replica::ReplicaKey;
 
-/// Where a follower goes on.
+/// The position from which a follower fetches a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// The epoch under which the leader is asked: another one refuses the fetch.
+    /// The leader epoch that the follower expects. A leader in another epoch refuses the fetch.
     pub leader_epoch: LeaderEpoch,
     /// The end of the follower's log, or of its flushed part with `flush.on.ack`.
     pub offset: Offset,
@@ -20,35 +23,39 @@ pub struct Position {
     pub last_epoch: Option<LeaderEpoch>,
     /// Where the follower's log starts.
     pub log_start: Offset,
-    /// The run of answers that this position acknowledges, or 0. With a new number, the leader begins again at `offset`.
+    /// The id of the stream of answers that this position acknowledges, or 0. A new id makes the
+    /// leader restart at `offset`.
     pub stream_id: i32,
 }
 
-/// What the next fetch says.
+/// The contents of one fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ask {
-    /// The session, or 0.
+    /// The id of the fetch session, or 0 if there is none.
     pub session_id: i32,
-    /// The fetch's number in the session; 0 asks for a new one.
+    /// The fetch's sequence number in the session. 0 requests a new session.
     pub session_epoch: i32,
-    /// New and different positions.
+    /// The positions that are new or have changed. A full fetch has all positions.
     pub named: Vec<(ReplicaKey, Position)>,
-    /// Partitions that are fetched no more.
+    /// The partitions to remove from the session.
     pub forgotten: Vec<ReplicaKey>,
-    /// What the leader is to do.
+    /// How soon the leader should answer.
     pub purpose: Purpose,
 }
 
-/// What a fetch is sent for.
+/// The purpose of a fetch, which determines how long the leader may hold it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// The leader answers when it has records.
     Wait,
-    /// The leader answers at once with a session. Only a fetch that has one can be hurried.
+    /// The leader creates a session and answers at once, because only a fetch within a session can
+    /// be hurried.
     Begin,
-    /// The leader waits only for a moment, because it keeps no session and a partition that is left out will soon be ready.
+    /// The leader waits only briefly. Used when it keeps no session and an omitted partition will
+    /// soon be ready.
     Brief,
-    /// The leader ends the wait of the fetch before, and answers at once with as few records as it can.
+    /// The leader stops holding the previous fetch, and answers at once with as few records as it
+    /// can.
     Hurry,
 }
 
@@ -62,9 +69,9 @@ impl Ask {
 /// The state of a session.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Session {
-    /// 0 is none.
+    /// The session id, or 0 if there is no session.
     id: i32,
-    /// Of the next fetch; 0 asks for a new session.
+    /// The session epoch of the next fetch. 0 requests a new session.
     epoch: i32,
     /// Whether the leader has answered that it keeps no session.
     is_declined: bool,
@@ -72,18 +79,20 @@ pub(crate) struct Session {
     asked: BTreeMap<ReplicaKey, Position>,
     /// The positions that the next fetch names.
     named: BTreeMap<ReplicaKey, Position>,
-    /// The partitions of `asked` that the next fetch forgets.
+    /// The partitions of `asked` that the next fetch removes from the session.
     forgotten: BTreeSet<ReplicaKey>,
 }
 
 impl Session {
-    /// The next fetch is a full one. It names the old session, which the leader then closes.
+    /// Makes the next fetch a full fetch. That fetch carries the old session's id, so the leader
+    /// closes the old session.
     pub(crate) fn reset(&mut self) {
         self.epoch = 0;
     }
 
-    /// Says from where the next fetch asks for a partition, or that it does not. A partition that was left out in between is named
-    /// even at its old position, because it may have missed an answer.
+    /// Sets the position from which the next fetch reads a partition. `None` removes the partition.
+    /// A partition that is removed and added again is named even at its old position, because it
+    /// may have missed an answer.
     pub(crate) fn want(&mut self, key: ReplicaKey, position: Option<Position>) {
         let asked = self.asked(key);
         let has_changed = self.named.remove(&key).is_some() || self.forgotten.remove(&key);
@@ -111,7 +120,7 @@ impl Session {
         self.forgotten.len() == self.asked.len() && !self.has_new_position()
     }
 
-    /// The fetch that asks for what is wanted.
+    /// Builds the next fetch, and records its positions as sent.
     pub(crate) fn ask(&mut self) -> Ask {
         let mut named = Vec::from_iter(std::mem::take(&mut self.named));
         let mut forgotten = Vec::from_iter(std::mem::take(&mut self.forgotten));
@@ -137,7 +146,8 @@ impl Session {
         }
     }
 
-    /// The fetch that takes the place of the one that is out. It changes no position, so both answers are about the same ones.
+    /// Builds a fetch that replaces the pending fetch. It changes no position, so both answers
+    /// refer to the same positions.
     pub(super) fn hurry(&self) -> Option<Ask> {
         (self.epoch != 0).then(|| Ask {
             session_id: self.id,
@@ -148,7 +158,8 @@ impl Session {
         })
     }
 
-    /// The leader has answered `ask` with this session; 0 means that it keeps none.
+    /// Records that the leader has answered `ask` with the session `id`. An id of 0 means that the
+    /// leader keeps no session.
     pub(crate) fn answered(&mut self, ask: &Ask, id: i32) {
         self.is_declined = id == 0;
         (self.id, self.epoch) = match id {
@@ -231,7 +242,8 @@ mod tests {
         assert_eq!(session.ask().named, [(key(1), at(5))]);
     }
 
-    /// The follower used to give up its connection and its session for every new partition, and then named all partitions again.
+    /// A new partition must not cost the follower its connection and its session, because it would
+    /// then have to name all partitions again.
     #[test]
     fn a_waiting_fetch_is_hurried_within_its_session() {
         let mut session = begun();

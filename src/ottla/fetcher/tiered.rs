@@ -1,5 +1,5 @@
-//! Lets a follower skip the records that the object store has. It needs only its leader for that, so a store that is down keeps no
-//! replica out of the ISR.
+//! Lets a follower skip the records that are in the object store. The follower needs only its
+//! leader for that, so an outage of the store keeps no replica out of the ISR.
 
 use std::time::Duration;
 
@@ -39,7 +39,8 @@ pub(super) fn shortcut(settings: &Settings, key: ReplicaKey, asked: Position) ->
         .then_some(end)
 }
 
-/// The answer that makes the follower begin anew at `start`, once it has the producers of the records before that.
+/// Fetches the producer state below `start` from the leader, and returns the answer that makes the
+/// follower restart its log at `start`.
 pub(super) async fn skip_to(
     settings: &Settings,
     connection: &PeerConnection,
@@ -63,7 +64,7 @@ pub(super) async fn skip_to(
     let frame = connection.call(encode, settings.request_timeout).await?;
     let mut reader = Reader::new(&frame);
     decode_response_header(&mut reader, api, version)?;
-    // A refusal has no snapshot.
+    // An error response has no snapshot, so decoding fails and the result is `None`.
     let producers = ProducerStates::decode(
         &ReadProducersResponse::decode(&mut reader, version)?.snapshot,
         start,

@@ -1,28 +1,32 @@
-//! Measures the link to a leader, and derives how much may be in flight on it. Pure.
+//! Measures the link to a leader, and derives how many fetches and bytes may be in flight. Pure.
 //!
 //! The window is twice what the link delivers in one round trip. It therefore doubles as long as it limits the rate, and stops growing
 //! when something else does.
 
 use std::time::Duration;
 
-/// The round trip that justifies one more fetch in flight. A shorter link keeps one, so that records share their answers.
+/// Each multiple of this in the round-trip time allows one more fetch in flight. A faster link has
+/// only one fetch in flight, so that more records share each answer.
 const TRIP_PER_FETCH: Duration = Duration::from_micros(500);
 pub(super) const FETCH_COUNT_MAX: u32 = 32;
 const BYTES_MIN: u32 = 1 << 20;
 const BYTES_MAX: u32 = 32 << 20;
-/// The shortest time over which the fastest exchange is taken for the round trip.
+/// The minimum length of a measuring period. The fastest exchange of a period serves as the
+/// estimate of the round-trip time.
 const PERIOD_MIN: Duration = Duration::from_millis(100);
-/// If all exchanges are slow for this long, the window closes for one period. That tells a longer route from a queue.
+/// If all exchanges are slow for this long, the window shrinks to its minimum bytes for one period.
+/// That distinguishes a longer route from queueing delay.
 const DOUBT_AFTER: Duration = Duration::from_secs(10);
-/// The time that a byte of an answer may take on a busy machine without being a sign of distance.
+/// The transfer time per byte of an answer that a busy machine can explain. It does not count as
+/// network latency.
 const TRANSFER_PER_BYTE: Duration = Duration::from_nanos(4);
 
-/// What may be in flight between a follower and one leader.
+/// The limits on the data in flight between a follower and one leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     /// The number of fetches.
     pub fetch_count: u32,
-    /// The bytes of records. The last answer may go beyond them.
+    /// The bytes of records. The last answer may exceed this limit.
     pub bytes: u32,
 }
 
@@ -34,13 +38,15 @@ impl Window {
     };
 }
 
-/// Moments are durations since any fixed time.
+/// Estimates the round-trip time and the throughput of a link. Points in time are durations since
+/// an arbitrary fixed time.
 #[derive(Debug, Default)]
 pub(super) struct Gauge {
     round_trip: Duration,
     confirmed_at: Duration,
     is_probing: bool,
-    /// The known round trip and the size of its answer explain the duration of some exchange of this period.
+    /// Whether some exchange of this period took no longer than the known round trip plus the
+    /// transfer time of its answer.
     is_explained: bool,
     period_start: Duration,
     period_bytes: u128,
@@ -67,7 +73,8 @@ impl Gauge {
         }
     }
 
-    /// An answer of this size has arrived. `trip` is the time since its fetch was sent, less the time that the leader held it.
+    /// Records the arrival of an answer of `size` bytes. `trip` is the time since its fetch was
+    /// sent, minus the time for which the leader held the fetch.
     pub(super) fn note(&mut self, now: Duration, trip: Duration, size: usize) {
         self.period_bytes += size as u128;
         let transfer = TRANSFER_PER_BYTE * u32::try_from(size).unwrap_or(u32::MAX);
@@ -84,7 +91,7 @@ impl Gauge {
         }
     }
 
-    /// The follower has spent this long on an answer.
+    /// Records the time that the follower took to process an answer.
     pub(super) fn note_work(&mut self, took: Duration) {
         self.period_work += took;
         self.period_answers = self.period_answers.saturating_add(1);
@@ -97,7 +104,8 @@ impl Gauge {
             self.fastest = Some(fastest);
             return;
         }
-        // Answers queue on a full link and before a busy follower. The window would grow without end if that counted as distance.
+        // Answers queue up on a saturated link and at a busy follower. If that delay counted as
+        // latency, the window would grow without limit.
         let period = now.saturating_sub(self.period_start);
         let in_flight = self.period_bytes * fastest.as_nanos() / period.as_nanos();
         let is_link_free =
