@@ -1,8 +1,9 @@
-//! Finds the uploads that the metadata have forgotten in a recovery of the quorum.
+//! Finds the uploads whose metadata records were lost in a quorum recovery.
 //!
-//! A manifest is written only after its chunks were verified, so any that the local log does not contradict names the right records. But the
-//! lost history has also swept: expired chunks, the manifest that the metadata still name, and parts of uploads that were never recorded.
-//! A manifest therefore counts only above its last missing object.
+//! A manifest is written only after its chunks were verified, so it names the right records unless
+//! the local log contradicts it. But sweeps in the lost history may have deleted expired chunks,
+//! the manifest that the metadata still name, and parts of uploads that were never recorded. A
+//! manifest is therefore used only for the offsets above its last missing object.
 
 use std::collections::BTreeSet;
 
@@ -17,14 +18,16 @@ use crate::plan::Survey;
 use crate::tier::Leader;
 use crate::{Bucket, Error, Result, catalog};
 
-/// The remote log that reaches the local one, and goes back furthest. It may end above the local log, if that was behind.
+/// Finds the remote log that connects to the local log and has the lowest start. It may end above
+/// the local log, if the local log was behind.
 pub(crate) async fn adopt(
     bucket: &Bucket,
     leader: &dyn Leader,
     survey: &Survey,
 ) -> Result<RemoteLog> {
     let joint = survey.local_start.max(survey.log.end);
-    // Without the hold, a sweep could be deleting what is found here.
+    // Search only while sweeps are held. Otherwise a sweep could be deleting the objects that the
+    // search finds.
     if survey.may_have_forgotten
         && let Some(log) = search(bucket, leader, survey, joint).await?
     {
@@ -51,7 +54,8 @@ async fn search(
 ) -> Result<Option<RemoteLog>> {
     let directory = leader.directory();
     let mut names = bucket.list(directory, Kind::Manifest).await?;
-    // It is not in the listing if it is inherited.
+    // Add the recorded manifest, because the listing lacks it if it is under the prefix from which
+    // the cluster was restored.
     names.extend(
         survey
             .log
@@ -106,7 +110,8 @@ async fn search(
             continue;
         }
         let start = remains.whole_from(&named).await?;
-        // Missing objects justify the deletion of local records only if the manifest has others that the local log lacks.
+        // A manifest with missing objects can force the deletion of local records. That is
+        // justified only if it has records that the local log lacks.
         let has_more = named.end > local_end || leader.epoch_at(named.end - 1) != named.last_epoch;
         let is_usable = start <= joint.max(named.start) || (has_more && start < named.end);
         if is_usable && best.is_none_or(|it| start < it.start) {
@@ -122,22 +127,24 @@ async fn search(
     Ok(best.or_else(|| Some(survey.log).filter(|it| it.start == joint)))
 }
 
-/// What the sweeps have left of a directory.
+/// The objects that remain in a directory after the sweeps.
 struct Remains<'a> {
     bucket: &'a Bucket,
     directory: Directory,
     /// The nonces of the listed chunks.
     chunks: BTreeSet<u64>,
-    /// The nonces of the manifests that backups name, once they are needed.
+    /// The nonces of the manifests that backups name. They are loaded on first use.
     in_backups: OnceCell<BTreeSet<u64>>,
 }
 
 impl Remains<'_> {
-    /// `None` if the manifest was swept, or is what a failed upload has left.
+    /// Reads the remote log that a manifest describes. Returns `None` if the manifest was swept, or
+    /// is the remnant of a failed upload.
     async fn log_of(&self, name: &Name) -> Result<Option<RemoteLog>> {
         let mut read = self.bucket.get_listed(name).await;
         if matches!(read, Err(Error::Damaged(_))) {
-            // Passing over a good manifest can cost the whole tier, so a bad moment of the store must not decide that.
+            // Read again, because skipping a good manifest over a transient fault of the store
+            // could lose the whole tier.
             read = self.bucket.get_listed(name).await;
         }
         let bytes = match read {
@@ -213,7 +220,8 @@ impl Remains<'_> {
         Ok(found(read.await)?.unwrap_or(false))
     }
 
-    /// The part of a log that both histories share. The local log supplies the rest of a chunk that reaches beyond the `joint`.
+    /// Builds a log from the part of `log` that both histories share. If a chunk extends beyond
+    /// `joint`, its records below `joint` are uploaded again from the local log.
     async fn cut_at(
         &self,
         leader: &dyn Leader,
@@ -246,7 +254,7 @@ impl Remains<'_> {
             .map(Some)
     }
 
-    /// The offset from which on the store has all objects of the log.
+    /// The lowest offset from which the store has all objects of the log.
     async fn whole_from(&self, log: &RemoteLog) -> Result<i64> {
         let manifest = self.bucket.manifest(self.directory, log).await?;
         let mut gap = self.last_gap(above(&manifest.chunks, log.start)).await?;
@@ -262,7 +270,8 @@ impl Remains<'_> {
         Ok(gap.unwrap_or(log.start))
     }
 
-    /// The end of the last chunk that is missing. Records are given up only if a read confirms the listing.
+    /// The end of the last missing chunk. A chunk counts as missing only if a read confirms the
+    /// listing, because its records are then abandoned.
     async fn last_gap(&self, chunks: &[Span]) -> Result<Option<i64>> {
         let is_unlisted = |it: &&Span| {
             !self.bucket.is_inherited(it.generation) && !self.chunks.contains(&it.object.nonce)

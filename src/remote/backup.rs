@@ -27,7 +27,7 @@ use crate::{Bucket, Error, Result, frame, seal};
 pub struct LogBackup {
     pub topic: [u8; 16],
     pub partition: i32,
-    /// The epoch of the leader that has made the cut.
+    /// The epoch of the leader that cut the log for this backup.
     pub leader_epoch: i32,
     /// The remote log at the cut, if the partition had one. All of its transactions had ended.
     pub tier: Option<RemoteLog>,
@@ -43,7 +43,7 @@ impl LogBackup {
         )
     }
 
-    /// Its remote logs, with their directories.
+    /// The partition's remote logs, each with its directory.
     pub fn logs(&self) -> impl Iterator<Item = (Directory, RemoteLog)> {
         let (topic, partition) = self.key();
         let tier = self
@@ -62,19 +62,21 @@ pub struct Backup {
     pub cluster_id: String,
     pub next_producer_id: i64,
     pub logs: Vec<LogBackup>,
-    /// Whether the cluster had secrets, and no passphrase to encrypt them with.
+    /// Whether the secrets were left out, because the cluster had no passphrase to encrypt them.
     pub lacks_secrets: bool,
-    /// An entry with the facts that are not secret.
+    /// An encoded metadata entry with the records that are not secret.
     facts: Vec<u8>,
-    /// An encrypted entry with the other facts, which apply after those.
+    /// An encrypted metadata entry with the secret records, which are applied after `facts`.
     secrets: Option<Vec<u8>>,
-    /// What a partial backup lacks and why, in one sentence for each partition. It is empty in a complete backup.
+    /// The partitions that a partial backup lacks, each in one sentence with the reason. Empty in a
+    /// complete backup.
     #[rkyv(with = rkyv::with::Skip)]
     pub lacks: Vec<String>,
 }
 
 impl Backup {
-    /// Deriving the key from the passphrase takes a noticeable time.
+    /// Builds a backup from `image` and `logs`. This can be slow, because it derives a key from the
+    /// passphrase.
     pub fn new(
         moment_ms: i64,
         cluster_id: String,
@@ -127,7 +129,8 @@ impl Backup {
         Ok(self)
     }
 
-    /// The defaults that were in force, by the names of the broker settings. A backup of an older release has none.
+    /// The defaults that applied at the time of the backup, keyed by the name of the broker
+    /// setting. A backup from an older release has none.
     pub fn defaults(&self) -> Result<Overrides> {
         if let Some(Record::Condition(last)) = decode_facts(&self.facts)?.pop()
             && let Condition::Settings { values, .. } = *last
@@ -137,7 +140,7 @@ impl Backup {
         Ok(Overrides::new())
     }
 
-    /// The size of its records.
+    /// The total size of the backup's records.
     pub fn bytes(&self) -> u64 {
         self.logs
             .iter()
@@ -164,9 +167,11 @@ impl Backup {
         decode_facts(&seal::open(passphrase.expose(), sealed).ok_or_else(wrong)?)
     }
 
-    /// The records that give a restored `image` its remote logs. The backup's object lies below `url`, and has `generation`.
+    /// The metadata records that add the backup's remote logs to a restored `image`. `url` and
+    /// `generation` are the prefix and the generation of the backup's object.
     ///
-    /// B2: the remote logs stay where they are, and the generation tells their objects from those that the new cluster writes.
+    /// B2: the remote logs stay under the old prefix. The generation distinguishes their objects
+    /// from those that the new cluster writes.
     pub fn inheritance(&self, image: &MetadataImage, url: &str, generation: u64) -> Vec<Record> {
         let tiered = self.logs.iter().filter(|it| image.is_tiered(it.key().0));
         let logs = tiered.filter_map(|it| Some((it.key(), it.tier?)));
@@ -226,7 +231,8 @@ fn decode_facts(bytes: &[u8]) -> Result<Vec<Record>> {
         .map_err(|error| Error::Local(error.to_string()))
 }
 
-/// A3: the facts that a backup holds in the clear, and those that it must not.
+/// A3: splits the metadata into the records that a backup stores as plaintext, and those that it
+/// must encrypt.
 fn sorted_facts(image: &MetadataImage) -> Result<(Vec<Record>, Vec<Record>)> {
     let purges = image.deletions().iter().map(|it| Record::TopicPurge {
         id: it.id.to_bytes(),
@@ -305,7 +311,8 @@ fn sorted_facts(image: &MetadataImage) -> Result<(Vec<Record>, Vec<Record>)> {
     Ok((facts, secrets))
 }
 
-/// As in Kafka, a setting that nobody knows counts as a secret. The marks that ottla itself stores among the settings do not.
+/// As in Kafka, an unknown setting counts as a secret. The internal marks that ottla stores among
+/// the settings do not.
 fn is_secret(name: &str) -> bool {
     use ottla_metadata::image::{CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS};
     ![CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS].contains(&name)
@@ -338,7 +345,7 @@ impl Bucket {
         })
     }
 
-    /// Reads a backup that the metadata name.
+    /// Reads a backup that is recorded in the metadata.
     pub async fn backup(&self, BackupRef { object, .. }: &BackupRef) -> Result<Backup> {
         Backup::decode(
             &Directory::Backups.name(Kind::Backup, object),
@@ -346,7 +353,8 @@ impl Bucket {
         )
     }
 
-    /// Reads a backup that a listing has shown. Several objects can have the same moment, because each attempt has its own name.
+    /// Reads a backup that was found in a listing. Several objects can have the same moment,
+    /// because each upload attempt has its own name.
     pub async fn listed_backup(&self, name: &Name) -> Result<Backup> {
         Backup::decode(name, &self.get_listed(name).await?)
     }

@@ -17,16 +17,17 @@ use crate::{Error, Result, Store, frame};
 /// The pauses between the attempts of one operation, in milliseconds.
 const PAUSES: [u64; 4] = [20, 100, 400, 1500];
 
-/// While the store throttles, the last pause is repeated up to this many pauses in all, which take about half a minute.
+/// While the store throttles requests, the last pause is repeated until this many pauses have
+/// passed. Together they take about half a minute.
 const THROTTLED_PAUSES: usize = 16;
 
-/// The most that is read of an object whose size no record states.
+/// The most bytes that are read from an object whose size is not recorded.
 const UNLISTED_BYTES_MAX: u64 = 1 << 30;
 
 /// The sizes of a remote log's parts. The simulator makes them small.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The chunks that move from a manifest to a page together.
+    /// The number of chunks that move from a manifest to a page together.
     pub page_chunks: usize,
     /// The most chunks that are uploaded before they are recorded.
     pub step_chunks: usize,
@@ -44,10 +45,12 @@ impl Default for Limits {
 /// The objects of one cluster.
 pub struct Bucket {
     pub(crate) store: Rc<dyn Store>,
-    /// The prefix from which the cluster was restored, and the first generation that does not lie there.
+    /// The prefix from which the cluster was restored, and the cluster's first own generation.
+    /// Objects of lower generations are under that prefix.
     origin: Option<(Rc<dyn Store>, u64)>,
     pub(crate) limits: Limits,
-    /// A permit for each chunk that may be in memory on its way to the store. The owner adds them.
+    /// One permit for each chunk that may be in memory during its upload. The bucket's owner adds
+    /// the permits.
     pub uploads: Semaphore,
     pub checksum_failures: Cell<u64>,
     pub(crate) remembered: RefCell<Remembered>,
@@ -55,7 +58,7 @@ pub struct Bucket {
     buffers: Buffers,
 }
 
-/// Whether the store has asked for fewer requests, in the words of S3, Azure or Google.
+/// Whether the error is a throttling response from S3, Azure or Google.
 pub(crate) fn is_throttling(error: &Error) -> bool {
     const SIGNS: [&str; 3] = ["SlowDown", "ServerBusy", "Too Many Requests"];
     matches!(error, Error::Store(reason) if SIGNS.iter().any(|it| reason.contains(it)))
@@ -124,7 +127,7 @@ impl Bucket {
         }
     }
 
-    /// Downloads an object that a record names.
+    /// Downloads an object, and verifies it against the size and the checksum in `object`.
     pub async fn get(&self, directory: Directory, kind: Kind, object: &ObjectRef) -> Result<Bytes> {
         let name = directory.name(kind, object);
         let check = |bytes: &[u8], checksum| {
@@ -135,7 +138,7 @@ impl Bucket {
         self.download(&name, Some(object.size), &check).await
     }
 
-    /// Downloads a manifest or a backup that a listing has shown.
+    /// Downloads a manifest or a backup that was found in a listing, and verifies its frame.
     pub(crate) async fn get_listed(&self, name: &Name) -> Result<Bytes> {
         self.download(name, None, &|bytes, _| frame::unwrap(name, bytes).map(drop))
             .await
@@ -153,7 +156,7 @@ impl Bucket {
         Ok(names)
     }
 
-    /// `check` gets the bytes and their CRC-32.
+    /// Downloads an object, with retries. `check` validates the bytes, given their CRC-32.
     async fn download(
         &self,
         name: &Name,
@@ -175,7 +178,8 @@ impl Bucket {
             let (mut whole, parts) = (None, &mut buffer.bytes);
             let mut checksum = crc32fast::Hasher::new();
             let mut take = |part: Bytes| {
-                // The part is still in the processor's cache, which the whole object would not be.
+                // Hash each part while it is in the CPU cache, which the whole object would not
+                // fit.
                 checksum.update(&part);
                 // A file comes in one piece, which needs no copy.
                 if parts.is_empty() && Some(part.len() as u64) == size {

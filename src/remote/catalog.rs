@@ -1,6 +1,7 @@
-//! The backups in the store, and which of them have expired (decision 0046).
+//! Lists the backups in the store, and determines which of them have expired (decision 0046).
 //!
-//! B3: a backup counts whether or not the metadata remember it, and it expires only when all brokers agree that it has.
+//! B3: a backup counts whether or not the metadata record it, and it expires only when all brokers
+//! agree that it has expired.
 
 mod judge;
 
@@ -18,18 +19,19 @@ use crate::{Bucket, Error, Quorum, Result};
 
 const PINS: &str = "pins";
 
-/// Brokers whose clocks differ by more than this many milliseconds hold the sweeps.
+/// Sweeps wait while the brokers' clocks differ by more than this many milliseconds.
 const SKEW_MAX: u64 = 60_000;
 
 /// One backup.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Entry {
-    /// Its moment.
+    /// The backup's moment, in milliseconds since the Unix epoch.
     pub id: i64,
     pub generation: u64,
     pub is_partial: bool,
-    /// The metadata record neither partial backups nor those of a history that was lost.
+    /// The backup's record in the metadata. `None` for a partial backup, and for a backup from a
+    /// history that was lost in a quorum recovery.
     pub recorded: Option<BackupRef>,
     /// The listed objects and their sizes. Each attempt to upload the backup may have left one.
     pub(crate) objects: Vec<(Name, u64)>,
@@ -89,12 +91,13 @@ pub async fn entries(bucket: &Bucket, image: &MetadataImage) -> Result<Vec<Entry
         }
     }
     let mut all: Vec<_> = all.into_values().collect();
-    // Unlike a moment, a generation does not depend on a clock that may have been wrong.
+    // Sort by generation, because a moment depends on a clock that may have been wrong.
     all.sort_by_key(|it| it.generation);
     Ok(all)
 }
 
-/// Pins a backup or releases it. The pin is an object, so that it outlasts the metadata.
+/// Pins or unpins a backup. The pin is an object in the store, so it survives a loss of the
+/// metadata.
 pub async fn set_pin(bucket: &Bucket, id: i64, is_pinned: bool) -> Result<()> {
     let name = format!("{PINS}/{id}");
     if is_pinned {
@@ -115,21 +118,22 @@ pub async fn pins(bucket: &Bucket) -> Result<BTreeSet<i64>> {
         .await
 }
 
-/// What one broker's clock and settings say about the expiry of backups.
+/// One broker's view of the expiry of backups, based on its clock and its settings.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Retention {
-    /// The broker's time, unless it doubts its clock.
+    /// The broker's time, or `None` if it does not trust its clock.
     pub now_ms: Option<i64>,
     /// `backup.retention.ms`.
     pub setting_ms: Option<u64>,
-    /// Backups of earlier moments have expired.
+    /// Backups whose moments are before this time have expired.
     pub from_ms: i64,
     /// `backup.enable`.
     pub keeps_newest: bool,
 }
 
 impl Retention {
-    /// Joins the answers of all live brokers, or returns the doubt that holds the sweeps.
+    /// Combines the answers of all live brokers. If they disagree, returns the reason why sweeps
+    /// must wait.
     pub fn agreed(all: &[Self]) -> Result<Self, &'static str> {
         let mut agreed = *all.first().ok_or("no broker is live")?;
         for other in all {
@@ -155,7 +159,7 @@ impl Retention {
 #[non_exhaustive]
 pub struct Expiry {
     pub expired: BTreeSet<i64>,
-    /// Those that stay, with the reasons.
+    /// The backups that are kept despite their age, each with the reason.
     pub spared: BTreeMap<i64, &'static str>,
 }
 

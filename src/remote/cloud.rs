@@ -1,4 +1,4 @@
-//! The real stores, through the `object_store` crate.
+//! Implements `Store` for the real object stores, with the `object_store` crate.
 
 mod aws_profile;
 mod check;
@@ -26,20 +26,21 @@ use crate::name::Name;
 use crate::transport::SILENT;
 use crate::{Error, Listed, Listing, Result, Store, Window};
 
-/// How often `object_store` repeats a request of a listing or a deletion.
+/// How many times `object_store` retries a request to list or delete objects.
 const RETRIES: u32 = 4;
 
-/// The objects in one response of a listing.
+/// The number of objects in one page of a listing.
 const LIST_COUNT: u64 = 1000;
 
 /// The most objects that `object_store` deletes with one request.
 const DELETE_COUNT: usize = 1000;
 const DELETE_COUNT_AZURE: usize = 256;
 
-/// A smaller upload hardly burdens a link, and does not wait for the larger ones.
+/// Only uploads of at least this size wait for a place in the window. Smaller uploads put little
+/// load on a link.
 const LARGE_BYTES: usize = 128 << 10;
 
-/// The requests so far.
+/// Counters of the requests to the store, and of the bytes transferred.
 #[derive(Debug, Default)]
 pub struct Traffic {
     pub puts: Cell<u64>,
@@ -55,7 +56,7 @@ fn add(counter: &Cell<u64>, amount: usize) {
     counter.update(|count| count + amount as u64);
 }
 
-/// What the uploads so far have shown about a store.
+/// The properties of a store that were learned from earlier uploads.
 #[derive(Default)]
 struct Uploads {
     window: Window,
@@ -72,7 +73,8 @@ pub struct Cloud {
     once: Rc<dyn ObjectStore>,
     /// The client for listings and deletions, which repeats failed requests.
     retrying: Rc<dyn ObjectStore>,
-    /// Like `once`, for an S3 bucket that demands a checksum with each upload. Other buckets are spared the hashing.
+    /// Like `once`, for an S3 bucket that requires a checksum with each upload. It is a separate
+    /// client, so that uploads to other buckets are not hashed.
     checksumming: Option<Rc<dyn ObjectStore>>,
     /// Like `once`, for listing a single name in an S3 bucket.
     finder: Option<Rc<dyn PaginatedListStore>>,
@@ -124,8 +126,8 @@ impl Cloud {
             .collect())
     }
 
-    /// Removes the temporary files that killed processes have left in a file system, and its empty directories.
-    /// `object_store` neither lists nor deletes them.
+    /// Removes empty directories from a file system store, and the temporary files that killed
+    /// processes left there. `object_store` neither lists nor deletes them.
     pub async fn remove_unfinished(&self, fence: u64) {
         let Some(root) = self.files.clone() else {
             return;
@@ -160,7 +162,7 @@ impl Cloud {
             .collect()
     }
 
-    /// Gives a call its deadline, and its error a text.
+    /// Runs `call` with a timeout, and converts a failure into an `Error` with a readable message.
     async fn call<T>(
         &self,
         verb: &str,
@@ -174,7 +176,8 @@ impl Cloud {
         }
     }
 
-    /// Like [`Self::call`], for the upload or download of an object. Over HTTP, the transport's deadline for silence is the only one.
+    /// Like [`Self::call`], for the upload or download of an object. Over HTTP, only the
+    /// transport's inactivity timeout applies.
     async fn transfer<T>(
         &self,
         verb: &str,
@@ -200,7 +203,8 @@ impl Cloud {
         Error::Store(format!("cannot {verb} {}: {reason}", self.url))
     }
 
-    /// Where a policy allows listings only below a prefix, S3 answers 403 instead of 404 for an object that does not exist.
+    /// Starts a download. If a policy allows listings only below a prefix, S3 answers 403 instead
+    /// of 404 for a missing object. A listing then tells the two cases apart.
     async fn download(&self, object: &Path) -> object_store::Result<GetResult> {
         match self.once.get(object).await {
             Err(error) if is_refusal(&error) && self.is_unlisted(object).await => {
@@ -213,7 +217,8 @@ impl Cloud {
         }
     }
 
-    /// Whether a complete listing of the names that begin with this one has succeeded, and lacks it.
+    /// Whether a listing proves that `object` does not exist. The listing uses the object's name as
+    /// its prefix, and must be successful and complete.
     async fn is_unlisted(&self, object: &Path) -> bool {
         let Some(finder) = &self.finder else {
             return false;
@@ -235,21 +240,23 @@ impl Cloud {
                 .filter(|_| has_checksum)
                 .unwrap_or(&self.once);
             match client.put(&path, bytes.clone().into()).await {
-                // The store has rejected this attempt, so it cannot land later, and the name may be used again.
+                // The store has rejected this attempt, so it cannot take effect later, and the name
+                // may be used again.
                 Err(error) if !has_checksum && wants_checksum(&error) => {
                     uploads.need_checksums.set(true);
                 }
                 stored => break stored?,
             }
         };
-        // Google numbers the generations of objects in every bucket.
+        // Google returns a version for every object, even if the bucket is not versioned.
         let has_version =
             stored.version.is_some_and(|it| it != "null") && !self.url.starts_with("gs:");
         uploads.are_versioned.set(has_version);
         Ok(())
     }
 
-    /// Deletes as many objects as fit into one request. Returns for each the reason for which the store keeps it, if it does.
+    /// Deletes a batch of objects that fits into one request. Returns, for each object, the reason
+    /// why the store refused to delete it, or `None` if the object is gone.
     async fn delete_batch(&self, names: &[String]) -> Result<Vec<Option<String>>> {
         let paths: Vec<_> = names.iter().map(|name| Ok(self.path(name))).collect();
         let mut outcomes = self
@@ -305,7 +312,8 @@ impl Store for Cloud {
         let read = async {
             let mut object = self.download(&self.path(name)).await?;
             let mut parts = if matches!(object.payload, GetResultPayload::File(..)) {
-                // The stream of a file changes threads for every 8 KiB. No object is as large as this limit.
+                // Read a file in one piece, because its stream switches threads for every 8 KiB. No
+                // object is as large as this limit.
                 object.range.end = object.range.end.min(u32::MAX.into());
                 object.bytes().into_stream().boxed()
             } else {
@@ -393,7 +401,7 @@ impl Store for Cloud {
     }
 
     fn nonce(&self) -> u64 {
-        // Each half of a UUID has a few fixed bits, in different places.
+        // Each half of a UUID has a few fixed bits, in different places, so their XOR has none.
         let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
         high ^ low
     }

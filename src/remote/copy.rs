@@ -1,4 +1,5 @@
-//! The copy that backups keep of a partition's local records. Each backup extends the copy of the one before, where that is safe.
+//! Maintains the copy of a partition's local records that backups use. Each backup extends the
+//! previous backup's copy, where that is safe.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,14 +12,15 @@ use crate::name::Directory;
 use crate::upload::Source;
 use crate::{Bucket, Result};
 
-/// A copy may have this many chunks more than its size and its segments account for. It then begins anew, which merges them.
+/// A copy may have this many more chunks than its size and its segments account for. Beyond that it
+/// is uploaded again from scratch, which merges the chunks.
 const SPARE_CHUNKS: u64 = 32;
 const SMALL_CHUNK_BYTES: u64 = 64 << 10;
 
 /// After this many small chunks in a row, backups stop adding small chunks to a tier.
 const SMALL_TIER_CHUNKS: usize = 8;
 
-/// A copy, and how far it has come.
+/// A copy and the progress of its upload.
 #[derive(Clone, Copy, Debug)]
 pub struct Progress {
     pub log: RemoteLog,
@@ -30,14 +32,14 @@ pub struct Progress {
 #[derive(Clone, Debug)]
 pub struct Wanted {
     pub offsets: Range<i64>,
-    /// When the log was in the state that the source shows.
+    /// The time at which the source's view of the log was taken.
     pub seen_at: WallMillis,
     /// For a compacted log: its size, and `delete.retention.ms`.
     pub compaction: Option<(u64, Duration)>,
 }
 
 impl Progress {
-    /// The part of an earlier copy on which the wanted one can build.
+    /// Returns the part of `earlier` that the wanted copy can reuse, or else an empty copy.
     pub fn towards(earlier: Option<Self>, wanted: &Wanted, source: &dyn Source) -> Self {
         let Range { start, end } = wanted.offsets;
         // An unclean election may have replaced the records.
@@ -58,8 +60,8 @@ impl Progress {
         }
     }
 
-    /// B4: makes the copy hold exactly what the log holds at its offsets. It then neither keeps an erased value, nor misses the
-    /// tombstone for one.
+    /// B4: makes the copy match the log exactly at the offsets that it covers. The copy then
+    /// neither keeps an erased value, nor misses the tombstone for one.
     pub async fn refresh(
         &mut self,
         bucket: &Bucket,
@@ -97,7 +99,7 @@ impl Progress {
     }
 }
 
-/// Returns `None` if the copy has to begin anew.
+/// Returns the copy after matching it to the log, or `None` if it must be uploaded from scratch.
 async fn refreshed(
     bucket: &Bucket,
     place: (Directory, u64),
@@ -134,8 +136,11 @@ async fn refreshed(
     Ok(Some(bucket.measured(place.0, log).await?).filter(|it| it.bytes == bytes))
 }
 
-/// Whether a backup should move `bytes` of new records into a partition's tier, instead of copying them. The chunks of a tier are
-/// never merged, so a slow partition must not get one from each backup.
+/// Whether a backup should upload `bytes` of new records to a partition's tier, instead of to its
+/// copy.
+///
+/// The chunks of a tier are never merged, so a partition with little traffic must not get a small
+/// chunk from each backup.
 pub async fn is_worth_tiering(
     bucket: &Bucket,
     directory: Directory,

@@ -14,11 +14,13 @@ use crate::{Bucket, Error, Result};
 
 const LOGS_AT_ONCE: usize = 8;
 
-/// The most listed objects and intact logs that stay in memory.
+/// The most listed objects and intact logs that are cached in memory.
 const REMEMBERED_MAX: usize = 500_000;
 
-/// Checks backups against the store's listings. Backups share most of their objects, so it remembers what it has seen, and must not
-/// be used for a backup that was made after its first check.
+/// Checks backups against the store's listings.
+///
+/// Backups share most of their objects, so an inspection caches listings and results. It must
+/// therefore not be used for a backup that was made after its first check.
 pub struct Inspection<'a> {
     bucket: &'a Bucket,
     /// The nonces of the objects that a verification has found damaged.
@@ -29,7 +31,7 @@ pub struct Inspection<'a> {
 #[derive(Default)]
 struct Seen {
     listings: BTreeMap<Directory, Rc<Sizes>>,
-    /// The nonce of the manifest and the start of each log that has all its objects.
+    /// The logs that have all their objects, each as its manifest's nonce and its start offset.
     intact: BTreeSet<(u64, i64)>,
     count: usize,
 }
@@ -89,7 +91,8 @@ impl<'a> Inspection<'a> {
                 Err(Error::Missing(directory.name(*kind, it).to_string()))
             })
         };
-        // Each list is looked up before it is read, because the download of a missing object is retried for seconds.
+        // Look up the manifest and the pages in the listing before reading them, because the
+        // download of a missing object is retried for seconds.
         check(&[(Kind::Manifest, manifest)])?;
         check(&self.bucket.pages(directory, log).await?)?;
         check(&self.bucket.references(directory, log).await?)?;

@@ -1,8 +1,9 @@
 //! The object store behind tiered storage and backups (decisions 0039 and 0040).
 //!
-//! - T2: an object counts only after it was read back, and every read compares it with the checksum in the record that names it.
-//! - Only `cloud` and `transport` use the network, files or clocks. The other modules reach the outside
-//!   through traits, so the simulator runs them unchanged.
+//! - T2: an object counts as uploaded only after it was read back. Every read verifies the object
+//!   against the checksum in the record that names it.
+//! - Only `cloud` and `transport` use the network, files or clocks. The other modules reach the
+//!   outside through traits, so the simulator runs them unchanged.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 

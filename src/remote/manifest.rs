@@ -14,7 +14,7 @@ use crate::{Bucket, Error, Result, frame};
 /// How many spans of recent manifests and pages stay in memory.
 const REMEMBERED_SPANS_MAX: usize = 100_000;
 
-/// A chunk, or a page of chunks. The number of its object is its first offset.
+/// A chunk, or a page of chunks. `object.number` is its first offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Span {
     pub object: ObjectRef,
@@ -24,7 +24,7 @@ pub struct Span {
     pub generation: u64,
 }
 
-/// A manifest, or a page, which has only chunks.
+/// The contents of a manifest or a page. A page lists only chunks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     /// The start of the log when this was written.
@@ -88,7 +88,7 @@ pub(crate) fn above(spans: &[Span], offset: i64) -> &[Span] {
     &spans[spans.partition_point(|it| it.extent.end <= offset)..]
 }
 
-/// One span for all of `spans`, which `object` lists.
+/// Merges `spans` into one span for `object`, the page that lists them.
 fn joined(object: ObjectRef, spans: &[Span]) -> Span {
     let mut all = Span {
         object,
@@ -140,7 +140,8 @@ impl Bucket {
         self.read_list(directory, Kind::Page, &page.object).await
     }
 
-    /// Up to `count` chunks from the one that holds `offset` on, leaving out those whose records are all before `timestamp`.
+    /// Returns up to `count` chunks, starting with the one that holds `offset`. Skips the chunks
+    /// whose records are all before `timestamp`.
     pub async fn chunks(
         &self,
         directory: Directory,
@@ -216,7 +217,8 @@ impl Bucket {
             .collect())
     }
 
-    /// The log's records in as few spans as possible, of which the first one is a chunk.
+    /// The spans that cover the log. Only the first page is expanded, so the first span is always a
+    /// chunk.
     pub(crate) async fn front(&self, directory: Directory, log: &RemoteLog) -> Result<Vec<Span>> {
         let Manifest {
             mut pages, chunks, ..
@@ -265,7 +267,7 @@ impl Bucket {
         ))
     }
 
-    /// Stores a manifest with other chunks for offsets that `log` has. It begins a new lineage.
+    /// Stores a manifest in which `chunks` replace the chunks of `log`. This starts a new lineage.
     pub(crate) async fn rewrite(
         &self,
         place: (Directory, u64),
@@ -289,7 +291,7 @@ impl Bucket {
         .await
     }
 
-    /// Stores `manifest` as the next one of `log`.
+    /// Stores `manifest` as the next manifest of `log`, and returns the updated log.
     pub(crate) async fn write_manifest(
         &self,
         place: (Directory, u64),

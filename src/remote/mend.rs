@@ -24,13 +24,14 @@ impl Bucket {
             .await
     }
 
-    /// Whether a listing should have the object, and does not have it with the right size.
+    /// Whether the listing `sizes` lacks the object or shows a wrong size for it. Inherited objects
+    /// are exempt, because they are under another prefix.
     pub(crate) fn lacks(&self, sizes: &Sizes, object: &ObjectRef) -> bool {
         sizes.get(&object.nonce) != Some(&object.size) && !self.is_inherited(object.generation)
     }
 
-    /// The objects of a log that the store does not list, or whose nonces are among the `damaged` ones, each with the offsets that
-    /// depend on it.
+    /// The lost objects of a log, each with the offsets that depend on it. An object is lost if the
+    /// store does not list it with the right size, or if its nonce is in `damaged`.
     pub async fn losses(
         &self,
         directory: Directory,
@@ -115,7 +116,8 @@ impl Bucket {
         Ok(chunks)
     }
 
-    /// Replaces some lost objects of a tiered partition. Returns `None` if the local log has the records of none.
+    /// Replaces some lost objects of a tiered partition. Returns `None` if no lost object can be
+    /// rebuilt from the local log.
     pub(crate) async fn mend(
         &self,
         directory: Directory,
@@ -129,7 +131,8 @@ impl Bucket {
         let is_local = |offsets: &Range<i64>| {
             survey.local_start <= offsets.start && offsets.end <= survey.stable_end
         };
-        // This broker may still remember a manifest or a page that the store has lost.
+        // This can succeed even if the store has lost a manifest or a page, because this broker may
+        // still have it in its cache.
         let Some(mut chunks) = found(self.all_chunks(directory, log).await)? else {
             if !is_local(&(log.start..log.end)) {
                 return Ok(None);

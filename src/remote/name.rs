@@ -38,7 +38,7 @@ pub struct Name {
 }
 
 impl Directory {
-    /// The directories at the top that hold records.
+    /// The top-level directories that hold records.
     pub(crate) const ROOTS: [&str; 2] = ["tier", "copies"];
 
     /// The partition whose records the directory holds.
@@ -101,7 +101,7 @@ impl Kind {
 }
 
 impl Name {
-    /// `None` unless ottla would write exactly this name.
+    /// Parses an object's name. Returns `None` unless ottla would write exactly this name.
     pub fn parse(text: &str) -> Option<Self> {
         let (directory, file) = text.rsplit_once('/')?;
         let (stem, extension) = file.split_once('.')?;
@@ -157,7 +157,8 @@ impl fmt::Display for Name {
 mod tests {
     use super::*;
 
-    /// A sweep deletes only what parses, so somebody else's file must never do so.
+    /// A sweep deletes only objects whose names parse, so the name of a foreign file must never
+    /// parse.
     #[test]
     fn only_own_names_parse() {
         let own =

@@ -20,14 +20,14 @@ pub(crate) struct Needs(pub(crate) BTreeMap<Directory, Named>);
 #[derive(Default)]
 pub(crate) struct Named {
     pub(crate) manifests: Objects,
-    /// Recorded logs that together lead to the chunks and pages of all recorded logs.
+    /// A subset of the recorded logs that references all the chunks and pages of the recorded logs.
     chain: Vec<RemoteLog>,
     /// The logs of backups that are not recorded. They may have other chunks than recorded logs of the same lineage.
     others: Vec<RemoteLog>,
 }
 
 impl Needs {
-    /// Adds a backup. The recorded ones must come in their order.
+    /// Adds a backup. Recorded backups must be added oldest first.
     pub(crate) fn add_backup(&mut self, entry: &Entry, backup: &Backup) {
         for (directory, log) in backup.logs.iter().flat_map(LogBackup::logs) {
             self.0
@@ -48,8 +48,9 @@ impl Needs {
 }
 
 impl Named {
-    /// A recorded log need not be read if the one before it and the one after it cover all of its offsets in the same lineage, so
-    /// the cost of a sweep hardly depends on the number of backups.
+    /// Adds a log. A recorded log is dropped from `chain` if its predecessor and its successor
+    /// cover all of its offsets in the same lineage. The cost of a sweep therefore hardly depends
+    /// on the number of backups.
     fn add(&mut self, log: RemoteLog, is_recorded: bool) {
         let Some(manifest) = log.manifest else { return };
         self.manifests
@@ -79,7 +80,8 @@ impl Named {
         self.chain.iter().chain(&self.others)
     }
 
-    /// The objects that the logs need. If a list of objects cannot be read, the result has the error and the objects of the other logs.
+    /// The objects that the logs need. If a manifest or a page is lost, returns that error together
+    /// with the objects of the other logs.
     pub(crate) async fn objects(
         &self,
         bucket: &Bucket,

@@ -12,7 +12,8 @@ use ottla_storage::time::WallMillis;
 #[derive(Clone, Debug)]
 pub struct Survey {
     pub now: WallMillis,
-    /// The time by which retention deletes. It stays behind while the clock is in doubt.
+    /// The current time for the purposes of retention. It lags behind `now` while the clock is in
+    /// doubt.
     pub expiry: WallMillis,
     pub tiering: Tiering,
     /// The store's generation.
@@ -28,9 +29,9 @@ pub struct Survey {
     pub high_watermark: i64,
     /// All local segments that have records.
     pub segments: Vec<SegmentOutline>,
-    /// The parts of them that are not uploaded.
+    /// The parts of `segments` that are not uploaded yet.
     pub pending: Vec<SegmentOutline>,
-    /// The objects that were found missing or damaged: their nonces, and their last offsets.
+    /// The last offset of each object that was found missing or damaged, keyed by its nonce.
     pub lost: BTreeMap<u64, i64>,
     /// Whether this broker knows that the other brokers share its store, and that no other history sweeps it.
     pub trusts_store: bool,
@@ -41,8 +42,10 @@ impl Survey {
         age.is_some_and(|age| time.saturating_add(age) < self.now)
     }
 
-    /// Whether offsets are missing between the two tiers. Unless metadata were lost, this replica's own retention deleted them just
-    /// before the topic became tiered, and the uploads of its predecessor are older still.
+    /// Whether offsets are missing between the two tiers.
+    ///
+    /// Unless metadata were lost, this replica's own retention deleted those offsets just before
+    /// the topic became tiered. The uploads of the previous leader are older still.
     pub fn has_gap(&self) -> bool {
         self.log.end < self.local_start
     }
@@ -70,7 +73,8 @@ impl Survey {
         self.lost.values().any(|last| *last >= self.local_start)
     }
 
-    /// T1: where the local log may start. That is never above the end of the recorded remote log.
+    /// T1: the offset to which the start of the local log may advance. It is never above the end of
+    /// the recorded remote log.
     pub fn local_start_due(&self) -> i64 {
         if !self.trusts_store || self.has_last_copy() {
             return self.local_start.max(self.log.start);
@@ -91,7 +95,8 @@ impl Survey {
             .max(self.log.start)
     }
 
-    /// Where retention lets the whole log start, if `remote` are the parts of the remote log.
+    /// The offset to which retention may advance the log start, over both tiers. `remote` has the
+    /// extents of the remote log.
     pub(crate) fn start_due(&self, remote: &[Extent]) -> i64 {
         let local = self.pending.iter().map(|it| Extent {
             end: it.end.get(),
@@ -118,7 +123,8 @@ impl Survey {
             .map_or(self.log.start, |it| it.end.max(self.log.start))
     }
 
-    /// Like [`Self::start_due`], with only what the metadata know of the remote log. It deletes either all of that log or nothing.
+    /// Like [`Self::start_due`], but uses only the totals that the metadata have for the remote
+    /// log. It therefore deletes either all of that log or none of it.
     pub(crate) fn start_due_without_store(&self) -> i64 {
         let RemoteLog {
             end,

@@ -24,12 +24,15 @@ fn key(passphrase: &str, salt: &[u8]) -> Option<RandomizedNonceKey> {
     RandomizedNonceKey::new(&AES_256_GCM, &derived(passphrase, salt)).ok()
 }
 
-/// A value by which the brokers of the cluster with this directory can compare their passphrases. It is as slow to guess from as a backup.
+/// A value with which the brokers of a cluster compare their passphrases.
+///
+/// The cluster's `directory` is the salt. Guessing the passphrase from this value is as slow as
+/// guessing it from a backup.
 pub fn fingerprint(passphrase: &str, directory: &str) -> [u8; 32] {
     derived(passphrase, format!("fingerprint of {directory}").as_bytes())
 }
 
-/// The salt, the nonce, and the ciphertext with its tag.
+/// Encrypts `bytes`. Returns the salt, the nonce, and the ciphertext with its tag, in that order.
 pub(crate) fn seal(passphrase: &str, mut bytes: Vec<u8>) -> Option<Vec<u8>> {
     let mut salt = [0; SALT_BYTES];
     rand::fill(&mut salt).ok()?;
@@ -39,8 +42,11 @@ pub(crate) fn seal(passphrase: &str, mut bytes: Vec<u8>) -> Option<Vec<u8>> {
     Some([&salt[..], nonce.as_ref(), &bytes].concat())
 }
 
-/// `None` if the passphrase is wrong. A passphrase from a file has or lacks the file's last line break, depending on how it was
-/// passed on, so each spelling is tried. Sealing and fingerprints use the exact text, on which all releases agree.
+/// Decrypts `sealed`, or returns `None` if the passphrase is wrong.
+///
+/// A passphrase from a file may or may not include the file's final line break, depending on how it
+/// was passed, so each variant is tried. Sealing and fingerprints use the exact text, so that all
+/// releases agree.
 pub(crate) fn open(passphrase: &str, sealed: &[u8]) -> Option<Vec<u8>> {
     let line = passphrase.trim_end_matches(['\r', '\n']);
     let spellings = ["", "\n", "\r\n", "\r", "\n\n"].map(|end| format!("{line}{end}"));

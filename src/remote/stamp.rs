@@ -1,8 +1,9 @@
-//! Notices that another history of the cluster has written to its directory (decision 0046). That happens when the nodes' disks are
-//! copied, or put back to a snapshot.
+//! Detects that another history of the cluster has written to its directory (decision 0046). That
+//! happens when the nodes' disks are copied, or restored from a snapshot.
 //!
-//! T5: a new stamp goes into the metadata and then into the store, before any upload, backup or sweep is recorded. Metadata that
-//! know the store's latest stamp therefore come from disks that had all recorded records.
+//! T5: a new stamp is written to the metadata and then to the store, before any upload, backup or
+//! sweep is recorded. So if the metadata know the store's latest stamp, they come from disks that
+//! had all the records whose uploads were recorded.
 
 use futures_util::{StreamExt, TryStreamExt};
 use ottla_metadata::feature::Feature;
@@ -17,7 +18,7 @@ const STAMPS: &str = "sweeps/stamps";
 /// A store with a retention policy keeps many old stamps. Their names put the newest ones first, so a short listing is enough.
 const LISTED_MAX: usize = 100;
 
-/// How often a broker tries again because another broker has renewed the stamp first.
+/// The most attempts that a broker makes while other brokers keep renewing the stamp first.
 const RACES_MAX: u64 = 50;
 
 fn name(stamp: Stamp) -> String {
@@ -111,7 +112,8 @@ pub async fn is_in_place(bucket: &Bucket, quorum: &dyn Quorum) -> Result<bool> {
     }
 }
 
-/// Checks all stamps, and deletes the outdated ones. A store that is full takes no new stamp, and must still be swept.
+/// Checks all stamps, renews the stamp, and deletes the outdated ones. A failure of the store
+/// during the renewal is ignored, because a full store must still be swept.
 pub async fn before_sweep(bucket: &Bucket, quorum: &dyn Quorum) -> Result<()> {
     let stamps = listed(bucket, usize::MAX).await?;
     check(bucket, quorum, &stamps).await?;

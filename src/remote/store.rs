@@ -1,4 +1,5 @@
-//! The port to an object store. Nothing that a store returns is believed, and a call that has failed may still take effect later.
+//! The interface to an object store. Callers verify everything that a store returns, and assume
+//! that a failed call may still take effect later.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,7 +64,8 @@ pub type Listing = LocalBoxStream<'static, Result<Listed>>;
 /// The objects below one prefix. Names are relative to it, and every call has a deadline.
 #[async_trait(?Send)]
 pub trait Store {
-    /// Sends the object once. It is never sent again under the same name, because a damaged attempt could land after a good one.
+    /// Uploads the object, without retries. A name is never reused, because a damaged attempt could
+    /// reach the store after a good one and overwrite it.
     async fn put(&self, name: &str, bytes: Bytes) -> Result<()>;
 
     /// Passes the object's bytes to `take`, until that returns false.
@@ -72,7 +74,8 @@ pub trait Store {
     /// All objects in and below a directory.
     fn list(&self, directory: &str) -> Listing;
 
-    /// Deletes those of the objects that exist. If the store keeps some, the error is [`Error::Refused`].
+    /// Deletes the objects, ignoring those that do not exist. If the store refuses to delete some,
+    /// the error is [`Error::Refused`].
     async fn delete(&self, names: Vec<String>) -> Result<()>;
 
     /// Waits before another attempt.
@@ -82,7 +85,7 @@ pub trait Store {
     fn nonce(&self) -> u64;
 }
 
-/// The cluster's metadata, as one broker reaches them.
+/// One broker's access to the cluster's metadata.
 #[async_trait(?Send)]
 pub trait Quorum {
     /// This broker's image, which may be behind.
@@ -91,11 +94,13 @@ pub trait Quorum {
     /// Waits until the image has everything that the quorum had committed before this call.
     async fn catch_up(&self) -> Result<()>;
 
-    /// Has the controller record a change. After a success, the image shows it. After a failure, it may still take effect.
+    /// Asks the controller to record a change. After a success, the image includes the change.
+    /// After a failure, the change may still take effect.
     async fn record(&self, change: RemoteChange) -> Result<()>;
 }
 
-/// Deletes small objects that hold no records. Those that the store keeps for now are left to a later sweep.
+/// Deletes small objects that hold no records. If the store refuses, they are left to a later
+/// sweep.
 pub(crate) async fn tidy(store: &dyn Store, names: Vec<String>) -> Result<()> {
     if names.is_empty() {
         return Ok(());
@@ -106,7 +111,7 @@ pub(crate) async fn tidy(store: &dyn Store, names: Vec<String>) -> Result<()> {
     }
 }
 
-/// Whether an object exists. A listing alone is no evidence of that.
+/// Checks with a read whether an object exists, because a listing may be out of date.
 pub(crate) async fn exists(store: &dyn Store, name: &str) -> Result<bool> {
     let mut attempts = Attempts::default();
     loop {
@@ -118,11 +123,12 @@ pub(crate) async fn exists(store: &dyn Store, name: &str) -> Result<bool> {
     }
 }
 
-/// Creates an object of which only the name counts, and confirms that it exists.
+/// Creates an empty object, and confirms that it exists.
 pub(crate) async fn touch(store: &dyn Store, name: &str) -> Result<()> {
     let mut attempts = Attempts::default();
     loop {
-        // A store with a retention policy refuses to replace the object of an earlier attempt.
+        // The read decides the result. The write can fail although the object exists, because a
+        // store with a retention policy refuses to overwrite an earlier attempt.
         let put = store.put(name, Bytes::new()).await;
         match store.get(name, &mut |_| false).await {
             Ok(()) => return Ok(()),

@@ -1,9 +1,12 @@
-//! Deletes the objects that nothing names: expired records, deleted topics, replaced manifests and failed uploads.
+//! Deletes unreferenced objects: expired records, deleted topics, replaced manifests and failed
+//! uploads.
 //!
-//! T3: an object is deleted only if its generation is below the fence, and no record of an image with that fence leads to it. No
-//! later record can then name it. Neither clocks nor the store's listings have to be right for that.
+//! T3: an object is deleted only if its generation is below the fence, and an image with that fence
+//! has no direct or indirect reference to it. No later record can then reference it. This holds
+//! even if clocks or the store's listings are wrong.
 //!
-//! B3: the backups that only the store knows protect their objects too, and so does an expired one that the store will not delete.
+//! B3: a backup protects its objects even if the metadata do not record it. So does an expired
+//! backup that the store refuses to delete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -31,11 +34,13 @@ pub struct Tally {
 pub struct Swept {
     pub kept: Tally,
     pub deleted: Tally,
-    /// The topics that have lost tiered records although they have no remote log.
+    /// The topics whose tiered chunks the sweep has deleted, and that are not tiered in the
+    /// metadata.
     pub abandoned: BTreeSet<TopicId>,
     /// How many needed objects each directory lacks, or has with a wrong size.
     pub missing: BTreeMap<Directory, usize>,
-    /// The directories that were left alone, because a list of their objects could not be read.
+    /// The directories that were not swept, because one of their manifests or pages could not be
+    /// read.
     pub skipped: BTreeMap<Directory, Error>,
     /// The backups that cannot be read, by their moments. Nothing was deleted, because they may need any object.
     pub unreadable: BTreeMap<i64, Error>,
@@ -43,16 +48,17 @@ pub struct Swept {
     pub refused: Tally,
     /// The first of those refusals.
     pub refusal: Option<String>,
-    /// The backups that stay, and that can be read.
+    /// The readable backups that were kept.
     pub backups: Vec<Entry>,
     pub deleted_backups: Vec<i64>,
-    /// The offsets that are then neither in a partition's tier nor in a backup. While sweeps are held, all deleted offsets.
+    /// The deleted offsets that remain neither in the partition's tier nor in a backup. While
+    /// sweeps are held, this has all deleted offsets.
     pub deleted_offsets: BTreeMap<(TopicId, PartitionIndex), Vec<Range<i64>>>,
     /// The objects of [`Order::damaged`] that are still needed.
     pub damaged: BTreeSet<u64>,
 }
 
-/// What a sweep knows besides the metadata.
+/// The inputs of a sweep, besides the metadata.
 #[derive(Debug, Default)]
 pub struct Order {
     /// A dry run counts what a thorough sweep would delete.
@@ -83,7 +89,7 @@ pub async fn sweep(bucket: &Bucket, image: &MetadataImage, is_dry_run: bool) -> 
     .await
 }
 
-/// Sweeps by an image that shows the sweep's beginning.
+/// Runs a sweep. Except in a dry run, `image` must include the record that began the sweep.
 pub async fn sweep_by(bucket: &Bucket, image: &MetadataImage, order: &Order) -> Result<Swept> {
     let fence = if order.is_dry_run {
         u64::MAX
@@ -114,7 +120,8 @@ struct Sweep<'a> {
 }
 
 impl Sweep<'_> {
-    /// Deletes the expired backups, and notes what the others need. No backup outlasts the objects that it names.
+    /// Deletes the expired backups, and notes the objects that the others need. Backups are deleted
+    /// before records, so no backup outlives its objects.
     async fn backups(&mut self) -> Result<()> {
         let is_expired = |it: &Entry| {
             self.order.expired.contains(&it.id)
@@ -152,7 +159,8 @@ impl Sweep<'_> {
         Ok(())
     }
 
-    /// Notes what a backup needs, and returns the object from which it was read.
+    /// Notes the objects that a backup needs, and returns the object from which the backup was
+    /// read.
     async fn keep(&mut self, entry: &Entry) -> Result<Option<Name>> {
         match entry.read(self.bucket).await {
             Ok((backup, name)) => {
@@ -240,7 +248,7 @@ impl Sweep<'_> {
         Ok(())
     }
 
-    /// Deletes the objects that the store lets go, and returns them.
+    /// Deletes the objects, and returns the names of those that the store did not refuse to delete.
     async fn delete(&mut self, objects: Vec<(Name, u64)>) -> Result<Vec<Name>> {
         let (mut refused, mut deleted) = (BTreeSet::new(), Vec::new());
         if !self.order.is_dry_run && !objects.is_empty() {
@@ -268,7 +276,8 @@ impl Sweep<'_> {
         Ok(deleted)
     }
 
-    /// A chunk is named after its first offset, and a manifest after its end.
+    /// Adds a deleted object's offsets to the report. A chunk is named after its first offset, and
+    /// a manifest after its end offset.
     fn note_offsets(&mut self, name: Name) {
         let Some(key) = name.directory.partition() else {
             return;
@@ -288,7 +297,9 @@ impl Sweep<'_> {
         ranges.push(known.start.min(start)..known.end.max(end));
     }
 
-    /// While sweeps are held, the deleted objects may be those of another history, with other records at the kept offsets.
+    /// Removes the offsets that a kept log still has from the report. Nothing is removed while
+    /// sweeps are held, because the deleted objects may then belong to another history, with
+    /// different records at the same offsets.
     fn subtract_kept_offsets(&mut self) {
         let is_held = self.image.remote().store().is_some_and(|it| it.is_held);
         self.swept

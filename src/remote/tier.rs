@@ -18,24 +18,28 @@ pub trait Leader: Source {
 
     async fn survey(&self) -> Result<Survey>;
 
-    /// Has the controller record a change. After a success, the next survey shows it. After a failure, it may still take effect.
+    /// Asks the controller to record a change. After a success, the next survey includes the
+    /// change. After a failure, the change may still take effect.
     async fn record(&self, change: LogChange) -> Result<()>;
 
     /// Moves the start of the local log. The followers then move theirs.
     fn start_locally_at(&self, offset: i64);
 
-    /// Whether the local log has acknowledged another record at `offset` than this chunk of a lost history holds.
+    /// Whether the local log has an acknowledged record at `offset` that differs from the record in
+    /// this chunk, which is from a lost history.
     async fn contradicts(&self, _chunk: &[u8], _offset: i64) -> Result<bool> {
         Ok(false)
     }
 
-    /// Whether this log ends with records that the reversal of a mirror has taken back. The local log may have none in their place yet.
+    /// Whether the remote log ends with records that the reversal of a mirror has discarded. The
+    /// local log may not have other records at those offsets yet.
     fn has_taken_back(&self, _log: &RemoteLog) -> bool {
         false
     }
 }
 
-/// Deletes what can be deleted without asking the store, and returns the survey on which the last decision was made.
+/// Applies retention as far as that is possible without the store. Returns the survey on which the
+/// last decision was based.
 pub async fn trim(leader: &dyn Leader) -> Result<Survey> {
     let mut survey = leader.survey().await?;
     if survey.may_have_forgotten {
@@ -112,7 +116,8 @@ pub async fn advance(bucket: &Bucket, leader: &dyn Leader, forced_end: i64) -> R
             Ok(log)
         };
         match longer {
-            // A partition that always has something to upload must still get away from the old prefix.
+            // Copy inherited chunks after an upload too. Otherwise a partition that always has
+            // something to upload would depend on the old prefix forever.
             Ok(longer) if longer.end > log.end && longer.inherited_bytes > 0 => {
                 log = bucket
                     .copy_inherited((directory, generation), &longer, leader)
@@ -120,7 +125,8 @@ pub async fn advance(bucket: &Bucket, leader: &dyn Leader, forced_end: i64) -> R
                     .unwrap_or(longer);
             }
             Ok(longer) => log = longer,
-            // A store that is full takes no uploads until expired records have left it.
+            // Record the expiry even though the upload failed. A full store accepts no uploads
+            // until the expired records are deleted.
             Err(_) if log != survey.log => {}
             Err(error) => return Err(error),
         }

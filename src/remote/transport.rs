@@ -1,4 +1,4 @@
-//! Carries the requests of `object_store` over ottla's own HTTP client.
+//! Sends the requests of `object_store` through ottla's own HTTP client.
 
 mod answers;
 mod connector;
@@ -22,13 +22,13 @@ const ANSWER_BYTES_MAX: usize = 16 << 20;
 
 const REDIRECTS_MAX: usize = 3;
 
-/// What an error shows in the place of a secret.
+/// The text that replaces a secret in an error.
 pub(crate) const HIDDEN: &str = "(hidden)";
 
 #[derive(Debug)]
 struct Transport {
     client: reqwest::Client,
-    /// How long the other side may be silent.
+    /// The inactivity timeout of a request.
     silence: Duration,
     stretch: silence::Stretch,
     allows_http: bool,
@@ -123,7 +123,7 @@ impl Transport {
                 "an identity token is sent only over HTTPS: correct the address of the token service",
             ));
         }
-        // The reader of these objects has a limit of its own.
+        // These objects are exempt from `ANSWER_BYTES_MAX`, because their reader has its own limit.
         let is_large = request.method() == Method::GET
             && [".chunk", ".backup", ".partial"]
                 .iter()
@@ -183,7 +183,8 @@ fn redirect(request: &HttpRequest, response: &HttpResponse) -> Option<(Url, Url)
     (keeps_method && ["https", from.scheme()].contains(&to.scheme())).then_some((from, to))
 }
 
-/// A3: an error page may repeat a temporary token, which no setting contains.
+/// A3: hides the request's tokens in an error page. The page may repeat a temporary token, which
+/// `Secrets` cannot know because no setting contains it.
 fn without_tokens(page: String, request: &HttpRequest) -> String {
     let headers = request.headers().iter();
     let headers =

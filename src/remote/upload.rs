@@ -1,4 +1,5 @@
-//! Adds chunks to a remote log. Nothing here is recorded, so a failure leaves only orphans behind.
+//! Adds chunks to a remote log. Nothing here changes the metadata, so a failure leaves only
+//! unreferenced objects behind.
 
 use std::ops::Range;
 
@@ -13,13 +14,14 @@ use crate::manifest::{Span, above};
 use crate::name::{Directory, Kind};
 use crate::{Bucket, Error, Result};
 
-/// After this time, the chunks so far are recorded. A slow store or a throttle then still lets local segments go.
+/// After this time, a step starts no more chunks, so that the uploaded ones get recorded. Local
+/// segments can then be deleted even with a slow store or a throttle.
 const STEP_MILLIS_MAX: i64 = 10_000;
 
 /// A local log whose records can be uploaded.
 #[async_trait(?Send)]
 pub trait Source {
-    /// The first batches of `offsets`, as many as make one chunk.
+    /// Reads the first batches in `offsets`, up to the size of one chunk.
     async fn excerpt(&self, offsets: Range<i64>) -> Result<Excerpt>;
 
     /// The leader epoch of the record at `offset`, or -1.
@@ -42,7 +44,8 @@ pub trait Source {
 }
 
 impl Bucket {
-    /// Uploads the next chunks below `end`, and returns the longer log. It may end earlier than that.
+    /// Uploads the next chunks below `end`, and returns the extended log, which may not reach `end`
+    /// yet.
     pub(crate) async fn extend(
         &self,
         place: (Directory, u64),
@@ -101,7 +104,7 @@ impl Bucket {
             };
             Ok::<_, Error>(Some((upload, end)))
         });
-        // An error keeps its place in the order, so the chunks before it are not lost.
+        // Results arrive in offset order, so the chunks before a failed one are kept.
         let uploads = uploads
             .into_stream()
             .take(self.limits.step_chunks)
@@ -168,7 +171,8 @@ impl Bucket {
             chunk.generation = place.1;
             Ok(())
         });
-        // The others are kept if one fails, or a lost chunk would have them uploaded again and again.
+        // Succeed if any copy succeeded. Otherwise one lost chunk would cause the others to be
+        // uploaded again and again.
         let results: Vec<Result<()>> = join_all(copies).await;
         results.into_iter().reduce(Result::or).unwrap_or(Ok(()))
     }

@@ -18,7 +18,8 @@ pub trait Inspector {
     /// Waits until an object of this size may be read. An error ends the verification.
     async fn pace(&self, bytes: u64) -> Result<()>;
 
-    /// Receives the size of an intact object, or the reason why it is lost. The objects come in the order of directories and nonces.
+    /// Receives the size of an intact object, or the reason why it is lost. Objects are reported in
+    /// order of directory, and then of nonce.
     fn saw(&self, name: Name, result: Result<u64>);
 }
 
@@ -53,7 +54,8 @@ pub async fn verify(
     {
         let (mut objects, listed) = named.objects(bucket, directory).await;
         if found(listed)?.is_none() {
-            // The loss may be a page, which only the manifests name.
+            // The lost object may be a page. Add the pages from the manifests, so that it is
+            // reported.
             for log in named.logs() {
                 let pages = found(bucket.pages(directory, log).await)?.unwrap_or_default();
                 objects.extend(pages.into_iter().map(|it| (it.1.nonce, it)));

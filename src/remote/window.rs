@@ -1,4 +1,5 @@
-//! Limits how many chunks share a link. On a slow link, a few transfers that finish are of more use than many that crawl.
+//! Limits the concurrent transfers of chunks. On a slow link, a few transfers that finish are more
+//! useful than many that barely progress.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -13,7 +14,7 @@ const SIZE_MIN: usize = 2;
 /// Admits transfers in the order of their arrival.
 #[derive(Debug)]
 pub struct Window {
-    /// The number of transfers that the link seems to bear.
+    /// The estimated number of concurrent transfers that the link can sustain.
     size: Cell<usize>,
     limit: Cell<usize>,
     running: Cell<usize>,

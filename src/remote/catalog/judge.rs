@@ -1,8 +1,9 @@
-//! Decides which backups have expired, unless they are pinned (B3). Pure.
+//! Decides which backups have expired (B3). The caller exempts the pinned backups. Pure.
 
 use super::{Entry, Expiry, Retention};
 
-/// `all` are the backups, oldest first. Topics are being restored from those with the ids `restoring`.
+/// Returns the expired backups among `all`, which must be ordered oldest first. `restoring` has the
+/// ids of the backups from which topics are being restored.
 pub(super) fn expiry(all: &[Entry], retention: &Retention, restoring: &[i64]) -> Expiry {
     // A backup that was never recorded may lack objects, so it does not displace the newest recorded one.
     let newest = [

@@ -46,7 +46,7 @@ impl Profile {
         for text in files {
             values.append(&mut section(text, name));
         }
-        // The keys of such a profile belong to another identity than the profile does.
+        // If a profile assumes a role, its keys belong to a different identity than that role.
         if values.contains_key("role_arn") {
             return None;
         }

@@ -8,13 +8,15 @@ use crate::bucket::{Attempts, put_and_compare};
 use crate::store::{exists, tidy, touch};
 use crate::{Error, Result, Store};
 
-/// The object that marks a cluster's directory. Its text helps people, and a recovered cluster, to tell the directories apart.
+/// The object that marks a cluster's directory. Its text lets operators, and a recovered cluster,
+/// tell the directories apart.
 const OWNER: &str = "owner";
 
 const PROBES: &str = "probes";
 
 impl Cloud {
-    /// Fails if a `file://` store would need more than its own directory to be created, which suggests a typo or a missing mount.
+    /// Fails if the parent directory of a `file://` store does not exist, which suggests a typo or
+    /// a missing mount.
     pub fn check_parent(&self) -> Result<()> {
         match self
             .files
@@ -79,7 +81,8 @@ impl Cloud {
         })
     }
 
-    /// Deletes what interrupted probes have left. A probe that is under way tries again.
+    /// Deletes the objects that interrupted probes left behind. A running probe that loses its
+    /// object tries again.
     pub async fn remove_probes(&self) -> Result<()> {
         let names = self
             .list(PROBES)
@@ -87,13 +90,14 @@ impl Cloud {
         tidy(self, names.try_collect().await?).await
     }
 
-    /// Leaves a new object in the store while `ask` runs, which gets its nonce. Another broker finds it only if it has the same store.
+    /// Keeps a new object in the store while `ask` runs, and passes the object's nonce to `ask`.
+    /// Another broker finds the object only if it uses the same store.
     pub async fn with_token<T>(&self, ask: impl AsyncFnOnce(u64) -> T) -> Result<T> {
         let nonce = self.nonce();
         let name = format!("{PROBES}/{nonce:016x}");
         touch(self, &name).await?;
         let answer = ask(nonce).await;
-        // A sweep may have deleted it before the others have looked.
+        // A sweep may have deleted the object before the other brokers looked for it.
         if !exists(self, &name).await? {
             return Err(Error::Outdated);
         }
@@ -133,7 +137,7 @@ impl Cloud {
         put_and_compare(self, OWNER, &text.into()).await
     }
 
-    /// Removes the mark of a directory that the cluster has not taken.
+    /// Removes the mark from a directory that the cluster has marked but does not use.
     pub async fn unmark(&self) -> Result<()> {
         tidy(self, vec![OWNER.to_owned()]).await
     }

@@ -1,4 +1,4 @@
-//! Builds the clients for a URL. Settings win over the cloud's environment variables.
+//! Builds the clients for a URL. Settings take precedence over the cloud's environment variables.
 
 use std::io;
 use std::rc::Rc;
@@ -32,7 +32,8 @@ struct Clients {
 }
 
 impl Cloud {
-    /// Sends no request and touches no object. The endpoint, the keys and the timeout come from `config`.
+    /// Builds the clients for `url`, without sending a request. The endpoint, the keys and the
+    /// timeout come from `config`.
     pub fn open(url: &str, config: &RemoteConfig, traffic: Rc<Traffic>) -> Result<Self> {
         let profile = url
             .starts_with("s3:")
@@ -305,7 +306,8 @@ fn azure(container: &str, config: &RemoteConfig) -> Built<Clients> {
     Clients::of(&|retry| Ok(Rc::new(builder.clone().with_retry(retry).build()?)))
 }
 
-/// Fills the gaps from the variables of Azure's own tools, unless those are about another account.
+/// Fills in missing options from the environment variables of Azure's own tools, unless those
+/// variables refer to another account.
 fn with_azure_cli_variables(mut builder: MicrosoftAzureBuilder) -> MicrosoftAzureBuilder {
     let connection = variable("AZURE_STORAGE_CONNECTION_STRING").unwrap_or_default();
     let field = |name: &str| {
@@ -341,7 +343,8 @@ fn with_azure_cli_variables(mut builder: MicrosoftAzureBuilder) -> MicrosoftAzur
     builder
 }
 
-/// `object_store` panics if one of these does not fit into a URL or a header.
+/// Rejects values that are not valid in a URL or a header, because `object_store` would panic on
+/// them.
 fn check_texts(
     names: &[Option<String>],
     endpoints: &[Option<String>],

@@ -13,10 +13,12 @@ use crate::transport::HIDDEN;
 
 const REASON_LENGTH_MAX: usize = 400;
 
-/// A shorter key is an ordinary word, and hiding it would garble the errors.
+/// A shorter secret is not hidden. It is likely to be an ordinary word, and hiding it would garble
+/// the errors.
 const SECRET_LENGTH_MIN: usize = 8;
 
-/// A run of this many letters and digits in a secret is hidden too. It survives when the secret is quoted, encoded or cut.
+/// A run of at least this many letters and digits within a secret is hidden too, because it stays
+/// intact when the secret is quoted, encoded or truncated.
 const RUN_LENGTH_MIN: usize = 12;
 
 /// Texts that must not appear in an error, although a store or a parser may repeat them. The longest comes first.
@@ -50,7 +52,8 @@ impl Secrets {
         Self(all)
     }
 
-    /// Makes a text fit for a line of the log.
+    /// Prepares a text for logging: hides secrets, removes control characters and limits the
+    /// length.
     pub(super) fn hide(&self, text: String) -> String {
         let text = self
             .0
@@ -81,8 +84,8 @@ pub(super) fn innermost<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error 
     error.source().map_or(error, innermost)
 }
 
-/// The innermost cause, which does not contain the request's URL. Of an error page only the code and the message are kept, because
-/// the rest may repeat the request's headers.
+/// The text of the innermost cause, which does not contain the request's URL. Only the code and the
+/// message of an error page are kept, because the rest may repeat the request's headers.
 pub(super) fn reason_of(error: &object_store::Error) -> String {
     let text = innermost(error).to_string();
     if text.starts_with("invalid type:") {
@@ -120,7 +123,8 @@ pub(super) fn is_gone(error: &object_store::Error) -> bool {
         || error.to_string().ends_with("(code: NoSuchKey)")
 }
 
-/// Whether a store that works and accepts the keys has decided against a request.
+/// Whether the store has denied the request itself, as opposed to having an outage or rejecting the
+/// credentials.
 pub(super) fn is_refusal(error: &object_store::Error) -> bool {
     const OUTAGES: [&str; 14] = [
         "AuthenticationFailed",

@@ -1,6 +1,8 @@
-//! Notices that another history sweeps the same directory. That happens when a node's disks are copied, or put back to a snapshot.
+//! Detects that another history of the cluster sweeps the same directory. That happens when a
+//! node's disks are copied, or restored from a snapshot.
 //!
-//! Each sweep leaves an empty object that is named after it. The two histories cannot both have the latest one.
+//! Each sweep writes a *witness*, an empty object that is named after the sweep. Only one of the
+//! two histories can have the latest witness in its metadata.
 
 use futures_util::TryStreamExt;
 use ottla_metadata::remote::{GENERATION_MARGIN, RemoteStore};
@@ -20,7 +22,7 @@ fn generation_of(name: &str) -> Option<u64> {
 }
 
 impl Cloud {
-    /// The objects that sweeps have left.
+    /// Lists the witnesses that sweeps have written.
     pub async fn witnesses(&self) -> Result<Vec<String>> {
         let names = self
             .list(WITNESSES)
@@ -28,7 +30,7 @@ impl Cloud {
         names.try_collect().await
     }
 
-    /// The highest generation that a sweep has left.
+    /// The highest generation among the witnesses, or 0.
     pub async fn swept_generation(&self) -> Result<u64> {
         Ok(self
             .witnesses()
@@ -39,7 +41,8 @@ impl Cloud {
             .unwrap_or(0))
     }
 
-    /// Fails if one of them is from a sweep that the metadata do not know. `store` must have been current after the listing.
+    /// Fails if one of `witnesses` is from a sweep that the metadata do not know. `store` must come
+    /// from an image that was current after the witnesses were listed.
     pub async fn check_witnesses(&self, witnesses: &[String], store: &RemoteStore) -> Result<()> {
         let own = name(store.generation, store);
         for other in witnesses
@@ -60,12 +63,13 @@ impl Cloud {
         Ok(())
     }
 
-    /// Leaves an object that no history knows. Only a recovery of the quorum jumps further.
+    /// Writes a witness that no history knows, so that the sweeps of all histories fail. Only a
+    /// quorum recovery raises the generation beyond that witness.
     pub async fn stop_other_sweeps(&self, store: &RemoteStore) -> Result<()> {
         touch(self, &name(store.generation + GENERATION_MARGIN / 2, store)).await
     }
 
-    /// Replaces the earlier objects with the one of the sweep that `store` shows.
+    /// Writes the witness of the latest sweep in `store`, and deletes the `earlier` witnesses.
     pub async fn replace_witnesses(&self, earlier: Vec<String>, store: &RemoteStore) -> Result<()> {
         match touch(self, &name(store.generation, store)).await {
             Ok(()) => tidy(self, earlier).await,

@@ -9,7 +9,8 @@ use object_store::path::Path;
 use quick_xml::Reader;
 use quick_xml::events::Event;
 
-/// The place and the content of each element with one of these names. Returns `None` for malformed XML.
+/// The byte range and the content of each element with one of these names. Returns `None` for
+/// malformed XML.
 fn elements<'a>(xml: &'a str, names: &[&str]) -> Option<Vec<(Range<usize>, &'a str)>> {
     // The reader's positions do not count a byte-order mark, which Azure sends.
     let unmarked = xml.trim_start_matches('\u{feff}');
@@ -54,7 +55,8 @@ pub(super) fn without_odd_keys(listing: &str) -> Option<String> {
     Some(kept + listing.get(from..)?)
 }
 
-/// `object_store` panics if the answer to a deletion of several objects reports on one that the request has not named.
+/// Whether the answer to a bulk deletion reports only on objects that the request named.
+/// `object_store` panics on any other answer.
 pub(super) fn fits_batch(request: &str, answer: &str) -> bool {
     if request.starts_with("<Delete") {
         let keys = |xml, name| -> Option<BTreeSet<_>> {
@@ -75,7 +77,7 @@ pub(super) fn fits_batch(request: &str, answer: &str) -> bool {
         .all(|id| request.lines().any(|it| it.eq_ignore_ascii_case(id)))
 }
 
-/// Says where a redirect that is not followed points to.
+/// Builds the error message for a redirect that is not followed, with its target if known.
 pub(super) fn explain_redirect(head: &Parts, page: &str) -> String {
     let header = |name| head.headers.get(name)?.to_str().ok();
     let status = head.status;

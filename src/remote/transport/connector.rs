@@ -1,4 +1,5 @@
-//! Builds an HTTP client from the options of `object_store`, which asks for one for the store and one for each source of credentials.
+//! Builds an HTTP client from the options of `object_store`. That library requests one client for
+//! the store, and one for each source of credentials.
 
 use std::error::Error;
 use std::sync::{Arc, OnceLock};
@@ -16,10 +17,12 @@ use super::silence::Stretch;
 
 type Built<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// Marks the errors of this module among those of `object_store`. They never quote a value.
+/// The `store` name that identifies this module's errors among those of `object_store`. These
+/// errors never quote a value.
 pub(crate) const OPTIONS: &str = "HTTP client";
 
-/// The clouds' metadata services. A proxy would see their credentials, or fetch those of its own machine.
+/// The clouds' metadata services. A proxy would see the credentials that they return, or fetch the
+/// credentials of its own machine.
 const NEVER_PROXIED: &str = "169.254.0.0/16,fd00:ec2::/32,metadata.google.internal";
 
 /// The variables that name another local source of credentials.
@@ -34,9 +37,9 @@ const CREDENTIAL_AGENTS: [&str; 4] = [
 pub(crate) struct Connector {
     silence: Duration,
     allows_legacy: bool,
-    /// A file with further certificate authorities.
+    /// The path of a file with additional CA certificates.
     bundle: Option<String>,
-    /// The clients of a store share this, because loading the system's authorities is slow.
+    /// The clients of a store share this, because loading the system's CA certificates is slow.
     tls: Arc<OnceLock<rustls::ClientConfig>>,
 }
 
@@ -45,12 +48,13 @@ pub(crate) fn variable(name: &str) -> Option<String> {
     Some(std::env::var(name).ok()?.trim().to_owned()).filter(|it| !it.is_empty())
 }
 
-/// Reads a switch as `object_store` does.
+/// Parses a boolean option in the same way as `object_store`.
 pub(crate) fn is_true(value: Option<String>) -> bool {
     value.is_some_and(|it| ["1", "true", "on", "yes", "y"].contains(&&*it.to_ascii_lowercase()))
 }
 
-/// The value of an option, unless it is the library's default. Its default deadlines are too short for slow links.
+/// The value of an option, unless it is the library's default. The library's default timeouts are
+/// too short for slow links.
 fn given(options: &ClientOptions, key: Key) -> Option<String> {
     let default = ClientOptions::new().get_config_value(&key);
     options
@@ -134,7 +138,8 @@ impl Connector {
     }
 }
 
-/// The proxies in the order of their precedence. The HTTP client could read the variables itself, but would not spare the metadata services.
+/// The proxies, in order of precedence. The HTTP client could read the variables itself, but it
+/// would not exclude the metadata services.
 fn proxies(options: &ClientOptions) -> Built<Vec<Proxy>> {
     let usual = |name: &str| variable(name).or_else(|| variable(&name.to_ascii_lowercase()));
     let excluded = given(options, Key::ProxyExcludes)

@@ -1,4 +1,5 @@
-//! The deadline of a request. It limits the time without progress, so a transfer over a slow link may take as long as it needs.
+//! The inactivity timeout of a request. It limits only the time without progress, so a transfer
+//! over a slow link may take as long as it needs.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,12 +25,14 @@ const BUFFERED_BYTES_MAX: u32 = 4 << 20;
 
 const DOUBLINGS_MAX: u32 = 3;
 
-/// A factor that doubles when an upload times out, because the link may be slower than assumed.
+/// The number of times that the extension of an upload's timeout is doubled. It grows when an
+/// upload times out, because the link may be slower than assumed.
 #[derive(Debug, Default)]
 pub(super) struct Stretch(AtomicU32);
 
 impl Stretch {
-    /// Notes that a request of this size was answered without the help of an extension.
+    /// Records that a request of this size was answered within the plain timeout. A large request
+    /// resets the doubling.
     pub(super) fn was_fast(&self, bytes: usize) {
         if bytes > PIECE_BYTES {
             self.0.store(0, Ordering::Relaxed);
@@ -37,7 +40,7 @@ impl Stretch {
     }
 }
 
-/// A body that reports each piece that the connection takes.
+/// A request body that signals `taken` each time the connection reads a piece of it.
 struct Pieces {
     body: HttpRequestBody,
     rest: Bytes,
@@ -76,9 +79,10 @@ impl Body for Pieces {
 
 /// The body to send, and a future that completes when the request has stopped making progress.
 ///
-/// The progress of bytes in the socket's buffer cannot be seen from here. Each MiB that may be there extends the deadline by `silence`
-/// times `stretch`, and so does twice the time that the earlier bytes took. If the bytes do not move, the kernel closes the connection
-/// earlier (`TCP_USER_TIMEOUT`).
+/// The progress of bytes in the socket's send buffer is not visible here. The timeout is therefore
+/// extended by `silence` times the factor of `stretch` for each MiB that may be buffered, and by
+/// twice the time that the earlier bytes took. If the bytes do not move, the kernel closes the
+/// connection earlier (`TCP_USER_TIMEOUT`).
 pub(super) fn sending(
     body: HttpRequestBody,
     silence: Duration,
