@@ -1,10 +1,10 @@
 //! Runs tiered storage and backups on a broker (decisions 0039 and 0040).
 //!
-//! - Everything here runs on one thread, which starts when the node has a store or is asked about one. No other thread waits for it,
-//!   except for the requests that need the store.
-//! - Each broker uploads the partitions that it leads (`rounds`), and downloads what its readers want (`downloads`). One broker
-//!   also directs backups and sweeps (`scheduler`).
-//! - `judge` holds the decisions, and does no I/O.
+//! - Everything here runs on one thread, which starts when the node has a store or gets a request
+//!   about one. Only the requests that need the store wait for that thread.
+//! - Each broker uploads the partitions that it leads (`rounds`), and downloads the chunks that its
+//!   readers need (`downloads`). One broker also directs backups and sweeps (`scheduler`).
+//! - `judge` makes the decisions, and does no I/O.
 
 mod agreement;
 mod backup;
@@ -71,7 +71,7 @@ pub(crate) struct Service {
     reporter: Reporter,
 }
 
-/// What the tasks of the thread share.
+/// The state that the tasks of the tiering thread share.
 struct Agent {
     broker: Arc<Broker>,
     carriers: Carriers,
@@ -179,8 +179,8 @@ fn unchecked(is_checking: bool) -> Vec<String> {
     )
 }
 
-/// Runs work that waits for a disk, or takes long, on another thread. It has a pool of its own, because a `file://` store that
-/// hangs takes all threads of the runtime's pool.
+/// Runs blocking or slow work on another thread. It uses a separate pool, because a `file://` store
+/// that hangs occupies all threads of the runtime's pool.
 async fn aside<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     static POOL: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
         Builder::new_current_thread()
@@ -206,7 +206,8 @@ impl Agent {
     fn publish(&self) {
         let status = has_store(&self.broker).then(|| status::of_broker(self));
         let found = status.iter().flat_map(|it| problems::entries(self, it));
-        // Without a prefix and without a known reason for that, the first look at the store is still under way.
+        // If there is neither a connection nor a known problem, the first check of the store is
+        // still running.
         let is_connecting = status.is_some()
             && self.broker.config.remote.url.is_some()
             && self.connection().is_err()
@@ -222,7 +223,7 @@ impl Agent {
             .store(Arc::new(self.unreadable.offsets()));
     }
 
-    /// Has the controller record a change, and waits until this node's image has it.
+    /// Asks the controller to record a change, and waits until this node's image includes it.
     async fn record(&self, change: RemoteChange) -> Result<()> {
         let request = UpdateRemoteRequest {
             change: change.encode().into(),

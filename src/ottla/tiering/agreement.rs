@@ -7,7 +7,8 @@ use super::steps::{Step, parsed};
 use super::{Agent, aside, local};
 use crate::duty::broker_in_charge;
 
-/// The names of the settings, each with a text that is equal where the values are.
+/// The names of the backup settings, each with a text for comparing its value between brokers. The
+/// passphrase is represented by its fingerprint.
 pub(super) async fn settings(agent: &Agent) -> Result<Vec<(String, String)>> {
     let (config, connection) = (&agent.broker.config.remote.backup, agent.connection()?);
     let (passphrase, id) = (config.passphrase.clone(), connection.id.clone());

@@ -3,12 +3,15 @@
 //! B1 follows from the order of the steps:
 //!
 //! 1. The brokers upload the bulk of their records, so that little is left after the cut.
-//! 2. They finish the markers of all decided transactions, and hold further ones back.
-//! 3. They note the high watermarks of the internal topics, and then those of all others. No committed offset is then ahead.
-//! 4. They let the markers go on, and upload the rest. The store plays no part while markers are held.
+//! 2. They finish writing the markers of all decided transactions, and hold back further markers.
+//! 3. They note the high watermarks of the internal topics, and then those of all other topics. No
+//!    group's committed offset is then ahead of its partition's cut.
+//! 4. They release the markers, and upload the rest. No request to the store is needed while
+//!    markers are held.
 //!
-//! The cut counts only if an image from after it confirms that every leader and coordinator was the current one. If the last
-//! attempt still lacks some partitions, it stores the others as a partial backup.
+//! The cut is valid only if an image from after the cut confirms that every leader and coordinator
+//! was the current one. If the last attempt still lacks some partitions, it stores the others as a
+//! partial backup.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -139,7 +142,8 @@ impl Attempt<'_> {
         .await?;
         backup.lacks = lacks;
         agent.stamp(&connection).await?;
-        // T3: a sweep since the beginning may have deleted its objects. Any later one finds the backup in the store.
+        // T3: a sweep since the start of the attempt may have deleted the backup's objects. A later
+        // sweep finds the backup in the store, and keeps them.
         let is_unswept = |image: &MetadataImage| {
             (generation_of(image) == generation)
                 .then_some(())
@@ -182,7 +186,7 @@ impl Attempt<'_> {
             .ok_or_else(|| local(format!("a complete backup needs {}", sentences(lacks))))
     }
 
-    /// Gives the brokers' answers their types.
+    /// Validates the brokers' answers, and converts them into `Reports`.
     fn reports(
         &self,
         collected: Outcome,
@@ -229,7 +233,7 @@ impl Attempt<'_> {
         })
     }
 
-    /// Has all brokers take a step, and joins their answers.
+    /// Asks all brokers that have not failed to run a step, and merges their answers.
     async fn ask(&self, step: Step) -> Result<Outcome> {
         let mut all = Outcome::default();
         let brokers: Vec<_> = self
@@ -259,7 +263,7 @@ impl Attempt<'_> {
         Ok(all)
     }
 
-    /// Starts a long step, and waits for its end.
+    /// Starts a long step, and polls until all brokers have finished it.
     async fn work(&self, mut step: Step) -> Result<()> {
         let mut pause = POLL_MIN;
         while self.ask(step).await?.is_working {

@@ -20,7 +20,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::feature::Feature;
 use crate::metadata::remote::RemoteChange;
 
-/// The file in each data directory that names the store which has passed its check.
+/// The file in each data directory that records which store has passed the startup check.
 pub(crate) const CHECKED: &str = "remote-store";
 
 const FIRST_CHECK_WITHIN: Duration = Duration::from_mins(1);
@@ -33,16 +33,17 @@ pub(super) struct Connection {
     pub(super) id: String,
     pub(super) cloud: Cloud,
     pub(super) bucket: Bucket,
-    /// The permits that `bucket.uploads` has been given.
+    /// The total number of permits that were added to `bucket.uploads`.
     pub(super) upload_permits: Cell<usize>,
-    /// The fingerprint of this broker's passphrase, once it has been needed.
+    /// The fingerprint of this broker's passphrase. It is computed on first use.
     pub(super) fingerprint: tokio::sync::OnceCell<Option<[u8; 32]>>,
 }
 
 /// Fails if this node has never used the configured store, and cannot write, read and list it. A store that has worked before
 /// must not keep a node from starting, so [`keep`] checks that one later.
 ///
-/// A replaced disk does not remember the store, and the repair of its replicas must not wait for the store either.
+/// A replaced disk has no record of the store either. The node then starts despite a failing store,
+/// because the repair of its replicas must not wait for the store.
 pub(crate) fn check_new_url(
     config: &NodeConfig,
     disk: &dyn Fs,
@@ -82,7 +83,7 @@ pub(crate) fn check_new_url(
         runtime.shutdown_background();
         result
     };
-    // A test may start a node from inside a runtime of its own.
+    // Probe on a separate thread, because a test may start a node from inside its own runtime.
     let probed = std::thread::scope(|scope| {
         std::thread::Builder::new()
             .spawn_scoped(scope, probe)
@@ -113,7 +114,8 @@ pub(super) async fn keep(agent: Rc<Agent>) {
             if let Ok(result) = tokio::time::timeout(CHECK_EVERY, &mut checking).await {
                 result
             } else {
-                // With all of its attempts, the check can take minutes.
+                // Report the problem now, because the check can take minutes with all of its
+                // retries.
                 agent.problems.note::<()>(
                     Subject::Store,
                     String::new,
@@ -151,7 +153,7 @@ async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bo
         };
     }
     if !image.supports(Feature::Remote) {
-        // A new cluster raises its level by itself, once all of its nodes are there.
+        // A new cluster raises its feature level by itself, once all of its nodes have joined.
         return Err(unless_starting(RemoteError::Level));
     }
     let store = image.remote().store().cloned().unwrap_or_default();
@@ -192,7 +194,8 @@ async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bo
     Ok(())
 }
 
-/// An error that is not reported in the first seconds, while the other nodes may still be starting.
+/// An error for `reason`. In the first seconds, while the other nodes may still be starting, it is
+/// `Error::Outdated`, which is not reported as a problem.
 pub(super) fn unless_starting(reason: impl std::fmt::Display) -> Error {
     if clock::uptime() < CHECK_EVERY {
         Error::Outdated
@@ -201,7 +204,8 @@ pub(super) fn unless_starting(reason: impl std::fmt::Display) -> Error {
     }
 }
 
-/// Passes over a store that has just answered a read, and now fails a write.
+/// Ignores a failure of the store. Use it for a write that follows a successful read, where the
+/// store may only be full.
 pub(super) fn unless_full(result: Result<()>) -> Result<()> {
     match result {
         Err(Error::Store(_)) => Ok(()),
@@ -221,7 +225,7 @@ fn explained(error: Error) -> Error {
 }
 
 impl Agent {
-    /// The directory that the metadata name. This sends no request.
+    /// The connection to the cluster's directory, as the metadata name it. This sends no request.
     pub(super) fn connection(&self) -> Result<Rc<Connection>> {
         let (image, config) = (self.image(), &self.broker.config.remote);
         let url = config.url.as_ref().ok_or_else(|| {
@@ -281,14 +285,15 @@ impl Agent {
         Ok(self.image())
     }
 
-    /// Like [`Self::confirm`], for work that uploads nothing. A store that is full takes no object for the proof, and must still be
-    /// read and swept.
+    /// Like [`Self::confirm`], for work that uploads nothing. It tolerates a failure to write the
+    /// proof's object, because a full store must still be read and swept.
     pub(super) async fn confirm_without_upload(&self, connection: &Connection) -> Result<()> {
         connection.cloud.check_mark().await.map_err(explained)?;
         unless_full(Box::pin(self.prove_shared(connection)).await)
     }
 
-    /// Confirms that what was uploaded over `connection` lies where the other brokers will look for it.
+    /// Confirms that the objects uploaded over `connection` are where the other brokers will look
+    /// for them.
     pub(super) async fn confirm(&self, connection: &Connection) -> Result<()> {
         connection.cloud.check_mark().await.map_err(explained)?;
         Box::pin(self.prove_shared(connection)).await?;

@@ -31,7 +31,7 @@ use crate::replica::ReplicaKey;
 use crate::replica::view::Led;
 use crate::task;
 
-/// An attempt is dropped if its director has been silent for this long.
+/// An attempt is dropped if the broker that directs it has been silent for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 const PARTITIONS_AT_ONCE: usize = 16;
@@ -39,7 +39,7 @@ const PARTITIONS_AT_ONCE: usize = 16;
 /// How long a cut waits for the logs of topics that were created during the attempt.
 const OPEN_WITHIN: Duration = Duration::from_millis(500);
 
-/// The generation, the newest complete and partial backups, and the copies that start anew.
+/// The generation, the newest complete and partial backups, and the copies that start from scratch.
 type Basis = (u64, Option<BackupRef>, Option<String>, Anew);
 
 #[derive(Serialize, Deserialize)]
@@ -52,7 +52,7 @@ pub(super) enum Step {
         /// The object of a partial backup that is newer than the recorded ones.
         #[serde(default)]
         partial: Option<String>,
-        /// Whether the steps go on without the partitions that fail.
+        /// Whether the attempt continues without the partitions that fail.
         #[serde(default)]
         may_be_partial: bool,
     },
@@ -64,7 +64,8 @@ pub(super) enum Step {
     },
     /// Cuts `_schemas` once more, so that the backup has the schema of each of its records.
     CutSchemas,
-    /// Fails if the hold has run out before.
+    /// Releases the held markers. Fails if the hold has already expired, unless the backup may be
+    /// partial.
     Release,
     Finish,
     Collect,
@@ -75,7 +76,8 @@ pub(super) enum Step {
 #[serde(default)]
 pub(super) struct Outcome {
     pub(super) is_working: bool,
-    /// After `Hold`: see [`HeldMarkers::coordinators`]. After `Release`: those whose hold had run out.
+    /// After `Hold`: see [`HeldMarkers::coordinators`]. After `Release`: the coordinators whose
+    /// hold had expired.
     pub(super) coordinators: Vec<(i32, i32)>,
     /// After `Collect`.
     pub(super) logs: Vec<LogBackup>,
@@ -90,7 +92,7 @@ pub(super) struct Cuts {
     attempt: RefCell<Option<Rc<Attempt>>>,
     /// The latest copy of each partition. It outlasts a failed attempt.
     copies: RefCell<BTreeMap<ReplicaKey, Progress>>,
-    /// What `copies` is valid for. A sweep deletes the copies that no backup names.
+    /// The basis for which `copies` is valid. A sweep deletes the copies that no backup references.
     basis: RefCell<Option<Basis>>,
 }
 
@@ -112,7 +114,8 @@ struct Cut {
     partition: Partition,
     tier: Option<RemoteLog>,
     wanted: Wanted,
-    /// Neither retention nor the cleaner may take the records away before they are uploaded.
+    /// Keeps the segment files open, so that neither retention nor the cleaner can remove the
+    /// records before they are uploaded.
     _pinned: Vec<Arc<dyn File>>,
 }
 
@@ -263,7 +266,8 @@ async fn cut_all(agent: &Rc<Agent>, attempt: &Attempt, internal: bool) -> Result
             )?;
             continue;
         }
-        // The director decides whether the backup can do without the end.
+        // The directing broker decides whether the backup needs this excluded partition's end
+        // offset.
         let name = (key.topic.to_bytes(), key.partition.get());
         let mut collected = attempt.collected.borrow_mut();
         match partition
@@ -302,7 +306,8 @@ fn facts(agent: &Agent, partition: &Partition, led: &Led, tier: Option<RemoteLog
 impl Cut {
     fn of(agent: &Agent, partition: &Partition) -> Result<Self> {
         let seen_at = clock::wall();
-        // The remote log comes first, so all of its transactions have ended in the view.
+        // Read the remote log before taking the view, so that the view includes the end of every
+        // transaction in the remote log.
         let tier = agent.broker.remote.log(partition.key());
         let led = partition.view()?;
         let Range { start, end } = facts(agent, partition, &led, tier)?
@@ -322,7 +327,8 @@ impl Cut {
         })
     }
 
-    /// The part of the latest copy on which this cut can build. Reading the settings is too slow for the time when markers are held.
+    /// Returns the part of the latest copy that this cut can reuse. The settings are read here and
+    /// not in `of`, because reading them is too slow while markers are held.
     async fn begin(&mut self, agent: &Agent, generation: u64) -> Result<Progress> {
         let config = partition_config(agent.broker.here(), &agent.image(), self.partition.key());
         let log = self
@@ -363,7 +369,7 @@ impl Cut {
         ))
         .await;
         match stepped {
-            // The store has lost a part of the copy, so the next attempt begins a new one.
+            // The store has lost a part of the copy, so the next attempt starts a new copy.
             Err(Error::Missing(_) | Error::Damaged(_)) => {
                 agent.cuts.copies.borrow_mut().remove(&key)
             }
@@ -422,7 +428,7 @@ async fn prepare(
     let led = stream::iter(agent.led(&|topic| &**topic.name() != TRANSACTION_TOPIC)).map(Ok);
     led.try_for_each_concurrent(PARTITIONS_AT_ONCE, async |partition| {
         match upload_bulk(&agent, generation, &partition).await {
-            // The cut shows whether that matters.
+            // The later cut shows whether this change affects the backup.
             Err(Error::Outdated) => Ok(()),
             result => attempt.note(&agent, partition.key(), result),
         }
@@ -430,7 +436,8 @@ async fn prepare(
     .await
 }
 
-/// Uploads what the partition has now, unless that is too little to be worth requests of its own.
+/// Uploads the partition's current records ahead of the cut, unless they are too few to justify
+/// separate requests.
 async fn upload_bulk(agent: &Agent, generation: u64, partition: &Partition) -> Result<()> {
     let led = partition.open().await;
     if !is_copied(&agent.image(), partition.key().topic) {
@@ -457,7 +464,8 @@ async fn upload_bulk(agent: &Agent, generation: u64, partition: &Partition) -> R
             .unwrap_or(0)
             .saturating_mul(bytes_each.max(1))
             <= CHUNK_BYTES;
-        // If the cleaner can overtake the copy, only the one view of the final cut will do.
+        // If the copy has shrunk, the cleaner has overtaken it. Only the fixed view of the final
+        // cut can then complete it.
         if is_little || progress.log.end < reached {
             break;
         }

@@ -1,4 +1,4 @@
-//! Says which backups are damaged: those that need an object which the store has lost.
+//! Determines which backups are damaged, because they need an object that the store has lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,8 @@ pub(super) async fn after_sweep(
     for (id, error) in &swept.unreadable {
         found.insert(*id, error.to_string());
     }
-    // Only a sweep that has read every directory shows that a known loss is mended.
+    // Keep the known damage, because only a sweep that has read every directory can show that a
+    // loss was repaired.
     if !unexamined(swept).is_empty() {
         let backups = swept.backups.iter();
         found.extend(backups.filter_map(|it| Some((it.id, known(agent, it.id)?))));
@@ -64,13 +65,14 @@ pub(super) async fn before_pin(agent: &Agent, bucket: &Bucket, entry: &Entry) ->
     }
 }
 
-/// Why the latest sweep has found the backup damaged.
+/// The reason why the latest sweep found the backup damaged, if it did.
 pub(super) fn known(agent: &Agent, id: i64) -> Option<String> {
     let findings = agent.scheduler.findings.borrow();
     findings.as_ref()?.damaged.get(&id).cloned()
 }
 
-/// Has the findings made again, unless they say already that this backup is damaged.
+/// Discards the findings so that they are computed again, unless they already list this backup as
+/// damaged.
 pub(super) fn announce(agent: &Agent, id: i64) {
     if known(agent, id).is_none() {
         agent.scheduler.findings.take();

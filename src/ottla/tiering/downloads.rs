@@ -1,6 +1,7 @@
-//! Brings the chunks that readers want into the cache, together with those that they will want next.
+//! Downloads the chunks that readers need into the cache, and prefetches the chunks after them.
 //!
-//! A download does not depend on the fetch that caused it, so a store that is slower than the client's patience still makes progress.
+//! A download continues after the fetch that caused it has ended, so reads make progress even if
+//! the store is slower than the client's timeout.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -26,10 +27,11 @@ use crate::clock;
 use crate::replica::ReplicaKey;
 use crate::task;
 
-/// The name that each file of the cache has for a moment. A file without a name needs no cleaning up after a crash.
+/// The temporary name of each new cache file. The file is unlinked at once, so it needs no cleanup
+/// after a crash.
 const NEW_FILE: &str = "remote-cache.tmp";
 
-/// The cache leaves this much of a disk to the logs.
+/// The cache leaves at least this much free space on a disk for the logs.
 const SPARED_BYTES: u64 = 8 * CHUNK_BYTES;
 
 const WISHES_MAX: usize = 4096;
@@ -62,7 +64,8 @@ pub(super) async fn run(agent: Rc<Agent>) {
     }
 }
 
-/// The first chunk from an offset on that reaches a timestamp: its first offset that may be read, and its highest timestamp.
+/// Finds the first chunk at or after the offset `from.0` that reaches the timestamp `from.1`.
+/// Returns the chunk's first readable offset and its highest timestamp.
 pub(super) async fn locate(
     agent: &Agent,
     key: ReplicaKey,
@@ -84,7 +87,8 @@ pub(super) async fn locate(
     )))
 }
 
-/// The lineage of the partition's remote log, and the chunks.
+/// Returns the lineage of the partition's remote log, and up to `count` of its chunks that match
+/// `from`, which is an offset and a timestamp.
 async fn find(
     agent: &Agent,
     key: ReplicaKey,
@@ -100,7 +104,8 @@ async fn find(
             .await
     }
     .await;
-    // A sweep may have deleted a manifest that was replaced meanwhile.
+    // Report a failure only if the log is unchanged. If the manifest was replaced meanwhile, a
+    // sweep may have deleted the old one.
     if found.is_err() && agent.broker.remote.log(key) == Some(log) {
         agent.problems.note(
             Subject::Read(key),
@@ -116,7 +121,8 @@ async fn find(
     Ok((log.lineage, found?))
 }
 
-/// Starts the work for one wish, and returns whether the wanted chunk is now in the cache or on its way.
+/// Starts the downloads for one reader's request. Returns whether the requested chunk is now in the
+/// cache or is being loaded.
 async fn serve(agent: &Rc<Agent>, (key, wanted_lineage, at): Place, ahead: usize) -> bool {
     let Ok((lineage, chunks)) = find(agent, key, (at.get(), i64::MIN), 1 + ahead).await else {
         sleep(RETRY_AFTER).await;
@@ -229,7 +235,7 @@ fn store(broker: &Broker, start: Offset, bytes: &[u8]) -> io::Result<Stored> {
     })
 }
 
-/// Creates a file without a name, in the data directory that has the most room.
+/// Creates an unlinked file in the data directory that has the most free space.
 fn create(broker: &Broker, bytes: u64) -> io::Result<Arc<dyn File>> {
     static NAME: Mutex<()> = Mutex::new(());
     let usable = broker

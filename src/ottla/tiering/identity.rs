@@ -1,5 +1,6 @@
-//! Proves that this broker's store is the one that the other brokers have, and that no other history of the cluster uses it
-//! (decision 0046). Until both are proved, the broker records no upload and drops no local copy.
+//! Proves that this broker uses the same store as the other brokers, and that no other history of
+//! the cluster uses that store (decision 0046). Until both are proved, the broker records no upload
+//! and deletes no local copy.
 
 use std::cell::{Cell, RefCell};
 
@@ -20,17 +21,18 @@ use crate::metadata::{BrokerEpoch, BrokerId};
 pub(super) struct Identity {
     /// The live brokers at the time of the latest proof that they share this broker's store.
     shared_with: RefCell<Option<Vec<(BrokerId, BrokerEpoch)>>>,
-    /// Whether some of them gave no answer. Uploads do not wait for those, but the next check asks again.
+    /// Whether some of those brokers did not answer. Uploads do not wait for them, but the next
+    /// check asks again.
     is_incomplete: Cell<bool>,
     proving: Mutex<()>,
     history: Cell<History>,
     /// How many renewals of the stamp have begun.
     renewals: Cell<u64>,
-    /// The number and the result of the latest renewal. The lock is held during the next one.
+    /// The number and the result of the latest renewal. The lock is held while a renewal runs.
     renewed: Mutex<Option<(u64, Result<()>)>>,
 }
 
-/// Whose stamp this process has last found in the store.
+/// The history that owned the store's stamp when this process last checked it.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum History {
     #[default]
@@ -40,7 +42,8 @@ enum History {
 }
 
 impl Agent {
-    /// An outage of the store does not change the answer, because it is no evidence against the uploads so far.
+    /// Whether both proofs have succeeded. An outage of the store does not change the result,
+    /// because it casts no doubt on the earlier uploads.
     pub(super) fn trusts_store(&self) -> bool {
         self.identity.history.get() == History::Own && self.identity.shared_with.borrow().is_some()
     }
@@ -61,7 +64,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Asks the other brokers to look for a new object.
+    /// Proves that the live brokers share this broker's store, by asking them to find a new object.
+    /// Does nothing if the latest proof covers all of them.
     pub(super) async fn prove_shared(&self, connection: &Connection) -> Result<()> {
         let (_turn, image) = (self.identity.proving.lock().await, self.image());
         // An older release cannot answer.
@@ -124,7 +128,8 @@ impl Agent {
         }
     }
 
-    /// T5: waits for a stamp that was begun after this call. Callers that wait at the same time share one.
+    /// T5: waits for a renewal of the stamp that started after this call. Concurrent callers share
+    /// one renewal.
     pub(super) async fn stamp(&self, connection: &Connection) -> Result<()> {
         let identity = &self.identity;
         let begun = identity.renewals.get();
@@ -139,7 +144,8 @@ impl Agent {
         } else if result == Err(Error::OtherHistory) {
             match identity.history.get() {
                 History::Unknown => self.stop_writes(connection).await?,
-                // This process was there first, so the other history is a copy, which may believe that it is alone.
+                // This process owned the stamp before, so the other history is a copy of the
+                // cluster. The copy may not have noticed the conflict, so stop its sweeps.
                 History::Own => {
                     connection
                         .cloud
@@ -157,7 +163,8 @@ impl Agent {
         result
     }
 
-    /// Stops the writes to this broker's partitions whose next offsets the store already has.
+    /// Stops writes to this broker's partitions if the store already has records at their next
+    /// offsets.
     async fn stop_writes(&self, connection: &Connection) -> Result<()> {
         let image = self.image();
         for topic in image.topics().iter().filter(|it| image.is_tiered(it.id())) {

@@ -1,6 +1,7 @@
 //! Decides when backups and sweeps run, what a backup holds, and which store and which objects the cluster trusts. Pure.
 //!
-//! The other modules gather the facts and carry out the verdicts. `ottla_remote` decides what is uploaded, expires and is deleted.
+//! The other modules gather the facts and carry out the verdicts. `ottla_remote` decides which
+//! records are uploaded, which expire and which objects are deleted.
 
 pub(super) mod backup;
 pub(super) mod basis;

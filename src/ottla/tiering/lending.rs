@@ -24,11 +24,13 @@ use crate::replica::ReplicaKey;
 use crate::replica::repair::Lent;
 use crate::replica::view::View;
 
-/// The starts and the ends of the ranges that no backup has. A later backup cannot have them either.
+/// The ranges of offsets that no backup has, as a map from partition and start to end. They are
+/// cached, because a later backup cannot have them either.
 #[derive(Default)]
 pub(super) struct Lender(RefCell<BTreeMap<(ReplicaKey, Offset), Offset>>);
 
-/// Returns the first records of a hole, or the offset from which a backup may have some. `None` means that there are no backups.
+/// Returns the first records of a hole, or else the next offset from which a backup may have
+/// records. `None` means that there are no backups.
 pub(super) async fn lend(
     agent: &Agent,
     key: ReplicaKey,
@@ -158,7 +160,8 @@ impl Search<'_> {
         }))
     }
 
-    /// Compares the log with a backup's `chunks` from the hole on, which end at `copy_end`.
+    /// Compares the local log with a backup. `chunks` are the backup's chunks from the hole up to
+    /// `copy_end`.
     async fn cleaning(
         &self,
         directory: Directory,

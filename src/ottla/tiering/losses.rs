@@ -1,4 +1,5 @@
-//! Passes what sweeps and verifications have found on to all brokers, because any of them may lead or be in charge next.
+//! Sends the findings of sweeps and verifications to all brokers, because any of them may become a
+//! leader or the broker in charge.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +23,8 @@ use crate::replica::ReplicaKey;
 const FILE: &str = "damaged-objects.json";
 const DAMAGED_MAX: usize = 10_000;
 
-/// The names of the objects that a verification has found damaged, and when. No listing shows that, so the brokers store them.
+/// The names of the objects that a verification has found damaged, each with the time of the
+/// finding. The brokers store them, because a listing does not reveal damage.
 #[derive(Default)]
 pub(super) struct Losses(pub(super) RefCell<BTreeMap<String, i64>>);
 
@@ -72,7 +74,8 @@ pub(super) fn key_of((topic, partition): (TopicId, PartitionIndex)) -> ReplicaKe
     ReplicaKey { topic, partition }
 }
 
-/// Downloads a chunk of a backup. If it is lost, the broker in charge learns of that, so that no further backup builds on it.
+/// Downloads a chunk of a backup. Reports a lost chunk to the broker in charge, so that no further
+/// backup builds on it.
 pub(super) async fn read_chunk(
     agent: &Agent,
     directory: Directory,
@@ -95,7 +98,8 @@ pub(super) async fn read_chunk(
     read
 }
 
-/// Notes an object that another broker could not read, and has the findings made again.
+/// Records an object that another broker could not read, and discards the findings so that they are
+/// computed again.
 pub(super) fn hear_of(agent: &Agent, name: &str) {
     let is_new = !agent.losses.0.borrow().contains_key(name);
     if let Some(name) = Name::parse(name).filter(|_| is_new) {
@@ -104,7 +108,7 @@ pub(super) fn hear_of(agent: &Agent, name: &str) {
     }
 }
 
-/// Learns what was found while another broker was in charge.
+/// Collects the damaged objects that were found while another broker was in charge.
 pub(super) async fn gather(agent: &Agent) {
     for answer in agent
         .ask(&agent.live_brokers(), &Step::Damaged)
@@ -120,7 +124,8 @@ pub(super) async fn gather(agent: &Agent) {
     }
 }
 
-/// Tells all brokers of the losses after a sweep, which has known of the `damaged` objects.
+/// Reports the losses to all brokers after a sweep. `damaged` has the nonces of the damaged objects
+/// that the sweep was given.
 pub(super) async fn announce(
     agent: &Agent,
     bucket: &Bucket,
@@ -133,7 +138,8 @@ pub(super) async fn announce(
             && let Some(log) = agent.image().remote().log(topic, index).copied()
         {
             let mut losses = bucket.losses(directory, &log, damaged).await?;
-            // The leader finds the other missing objects in a listing, and replaces the last one last.
+            // Of the missing objects, report only the last. The leader finds the others in a
+            // listing, and replaces them before the reported one.
             let last = losses.last().map(|(name, _)| *name);
             losses.retain(|(name, _)| damaged.contains(&name.nonce) || Some(*name) == last);
             tiered.extend(

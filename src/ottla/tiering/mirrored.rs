@@ -1,4 +1,4 @@
-//! What tiered storage does differently for a topic that a mirror writes. Pure.
+//! The special rules of tiered storage for a topic that a mirror writes. Pure.
 
 use ottla_storage::LeaderEpoch;
 
@@ -6,7 +6,8 @@ use crate::config::Tiering;
 use crate::metadata::PartitionIndex;
 use crate::metadata::mirror::{MirroredTopic, NO_MIRROR, Phase};
 
-/// Whether a log that ends at `end`, in `last_epoch`, has records that the topic's reversal takes back.
+/// Whether a log that ends at `end`, in `last_epoch`, has records that the topic's reversal
+/// discards.
 pub(super) fn is_reversed(
     state: &MirroredTopic,
     index: PartitionIndex,
@@ -16,7 +17,8 @@ pub(super) fn is_reversed(
     let Some((reversal, epoch)) = state.reversal.as_ref().zip(last_epoch) else {
         return false;
     };
-    // A partition that was added after the promotion begins in leader epoch 0, and the mirror never cuts it.
+    // A partition that was added after the promotion begins in leader epoch 0, and the mirror never
+    // truncates it.
     let Some(shared_end) = reversal.shared_ends.get(index.position()) else {
         return false;
     };
@@ -32,10 +34,11 @@ pub(super) fn restricted(
     match state.phase {
         Phase::Frozen(_) => None,
         Phase::Following if state.mirror != NO_MIRROR => Some(Tiering {
-            // The start follows the source's.
+            // Retention is off, because the log start follows the source's log start.
             retention: None,
             retention_size: None,
-            // The shared records wait too, because the cut may remove the markers of their transactions.
+            // Even the records that both clusters share wait for the truncation, because it may
+            // remove the markers of their transactions.
             is_copying: tiering.is_copying && !awaits_cut,
             ..tiering
         }),
@@ -86,7 +89,8 @@ mod tests {
         assert_eq!(uploads(Phase::Following, 15, 100), Some(true));
     }
 
-    /// A partition that was added after a reversal waited for a cut for ever, so it was never uploaded.
+    /// A partition that was added after a reversal must not wait for a truncation, or it would
+    /// never be uploaded.
     #[test]
     fn t4_a_reversal_takes_back_only_records_of_the_partitions_that_existed() {
         let state = MirroredTopic {

@@ -23,7 +23,8 @@ use crate::metadata::{TopicId, TopicImage};
 use crate::replica::view::{Led, View};
 use crate::replica::{Replica, ReplicaKey};
 
-/// The size of a chunk. One request carries it, so a failed upload leaves no parts behind that no listing shows.
+/// The size of a chunk. A chunk is uploaded in a single request, because a failed multipart upload
+/// would leave parts that no listing shows.
 pub(super) const CHUNK_BYTES: u64 = 8 << 20;
 
 const OPEN_WITHIN: Duration = Duration::from_secs(20);
@@ -37,7 +38,7 @@ pub(super) struct Partition {
     pub(super) epoch: LeaderEpoch,
     /// The connection over which its uploads go.
     pub(super) connection: Option<Rc<Connection>>,
-    /// The view that uploads read, if that is not the latest one.
+    /// The fixed view that uploads read. If this is `None`, they read the latest view.
     pub(super) frozen: Option<Arc<LogView>>,
 }
 
@@ -50,7 +51,7 @@ pub(super) fn change(key: ReplicaKey, epoch: LeaderEpoch, change: LogChange) -> 
     }
 }
 
-/// An offset from the metadata, the store or another broker.
+/// Validates an offset from the metadata, the store or another broker.
 pub(super) fn offset(raw: i64) -> Result<Offset> {
     Offset::from_wire(raw)
         .ok_or_else(|| local(format!("a remote log has the invalid offset {raw}")))
@@ -86,7 +87,7 @@ impl Agent {
         led
     }
 
-    /// A partition as operators know it.
+    /// The partition's name for messages, in the form `topic-index`.
     pub(super) fn name_of(&self, ReplicaKey { topic, partition }: ReplicaKey) -> String {
         format!("{}-{partition}", self.topic_name(topic))
     }

@@ -1,4 +1,5 @@
-//! Gives the cluster its directory in the store: a new one, or after a recovery of the quorum the one that it had.
+//! Assigns the cluster its directory in the store. This is a new directory, or the previous one
+//! after a quorum recovery.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -17,7 +18,7 @@ use crate::metadata::remote::RemoteChange;
 use crate::telemetry::listing::sentences;
 
 impl Agent {
-    /// The place of `remote.storage.url`, which several clusters may share.
+    /// Opens the root that `remote.storage.url` names, which several clusters may share.
     pub(super) fn top(&self) -> Result<Cloud> {
         let config = &self.broker.config.remote;
         let url = config.url.as_ref().ok_or_else(|| {
@@ -32,7 +33,7 @@ pub(super) fn new_id() -> String {
 }
 
 pub(super) async fn claim(agent: &Agent, id: String) -> Result<()> {
-    // The mark comes first, so every broker that learns the name can find it.
+    // Write the mark first, so that every broker that learns the directory's name finds the mark.
     agent
         .top()?
         .below(&id)
@@ -101,7 +102,8 @@ pub(super) async fn find(agent: &Agent) -> Result<()> {
     )))
 }
 
-/// Makes `id` the cluster's prefix unless it is that already, and tiers the adopted topics that have tiered records there.
+/// Makes `id` the cluster's prefix, if it is not already. Also enables tiering for the adopted
+/// topics that have tiered records under that prefix.
 pub(super) async fn attach(agent: &Agent, id: &str) -> Result<()> {
     let (cloud, mut generation) = (agent.top()?.below(id), 0);
     if !agent.connection().is_ok_and(|it| it.id == id) {
@@ -137,7 +139,8 @@ pub(super) async fn attach(agent: &Agent, id: &str) -> Result<()> {
         .await
 }
 
-/// A sentence about the backups of other clusters below the same URL. After the loss of all disks, the nodes found a new cluster there.
+/// Returns a warning if other clusters have backups below the same URL. That happens after the loss
+/// of all disks, when the nodes form a new cluster.
 pub(super) async fn earlier_backups(agent: &Agent) -> Result<Option<String>> {
     let (top, own, mut found) = (agent.top()?, agent.connection()?.id.clone(), Vec::new());
     for id in prefixes(&top).await?.filter(|it| *it != own) {

@@ -1,4 +1,5 @@
-//! What is failing at the moment. A problem is logged when it begins and when it ends, and is part of the status in between.
+//! Tracks the current failures. A problem is logged when it begins and when it ends, and is part of
+//! the status in between.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -38,7 +39,8 @@ pub(super) enum Subject {
 pub(super) struct Problems(RefCell<BTreeMap<Subject, (String, MonoMillis)>>);
 
 impl Problems {
-    /// Notes the outcome of some work. `introduction` begins the sentence about a failure.
+    /// Records the outcome of some work. `introduction` returns the text that precedes the error in
+    /// the problem's message.
     pub(super) fn note<T>(
         &self,
         subject: Subject,

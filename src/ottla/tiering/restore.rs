@@ -1,7 +1,7 @@
-//! Brings one topic back from a backup into the running cluster (decision 0047).
+//! Restores one topic from a backup into the running cluster (decision 0047).
 //!
-//! 1. The broker in charge chooses the backup, and creates the topic frozen (`begin`).
-//! 2. It gives the groups their positions, and thaws the topic (`bring`).
+//! 1. The broker in charge chooses the backup, and creates the topic in a frozen state (`begin`).
+//! 2. It restores the groups' positions, and thaws the topic (`bring`).
 //! 3. Each leader copies its partitions (`partition`).
 //! 4. The broker in charge makes the topic writable (`promotion`).
 //!
@@ -48,7 +48,7 @@ use crate::task;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
-/// Each of them holds one chunk in memory.
+/// The number of partitions that are processed concurrently. Each holds one chunk in memory.
 const PARTITIONS_AT_ONCE: usize = 8;
 
 /// A [`Completion`] in a message between brokers: the partition, its leader epoch and its end.
@@ -58,7 +58,8 @@ type Reported = (i32, (i32, i64));
 pub(super) struct Restores {
     /// The partitions that this broker has completed, for each topic that is being restored.
     completed: RefCell<BTreeMap<[u8; 16], BTreeMap<PartitionIndex, Completion>>>,
-    /// Held while positions are being stored, so that the command which has begun a restore gets to report them.
+    /// Held while positions are being stored. This keeps the background task from storing them
+    /// first, so the command that began the restore can report them.
     turn: tokio::sync::Mutex<()>,
 }
 
@@ -151,7 +152,7 @@ async fn advance(agent: &Rc<Agent>, id: TopicId, state: &MirroredTopic) -> Resul
     finish(agent, id).await
 }
 
-/// Completes the partitions that this broker leads.
+/// Copies the unfinished partitions of the topic that this broker leads.
 async fn copy(agent: &Rc<Agent>, id: TopicId, state: &MirroredTopic) -> Result<()> {
     let mut led = agent.led(&|it| it.id() == id);
     led.retain(|it| !agent.restores.has_finished(it));

@@ -1,6 +1,7 @@
 //! Visits the tiered partitions that this broker leads, once in each round.
 //!
-//! A round never waits for the store. It applies what retention can do without it, and starts a task for each partition that needs it.
+//! A round never waits for the store. It applies retention as far as that is possible without the
+//! store, and starts a task for each partition that needs the store.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -21,14 +22,15 @@ use super::{Agent, local, unreadable};
 use crate::replica::ReplicaKey;
 use crate::task;
 
-/// The partitions that are visited at once, and those that use the store at once.
+/// The most partitions that are visited concurrently. `STEPS_MAX` is the most that use the store
+/// concurrently.
 const VISITS_MAX: usize = 8;
 const STEPS_MAX: usize = 32;
 const NOTES_MAX: usize = 10;
 
 const URGENT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// What this broker keeps about its tiered partitions.
+/// This broker's upload state for each of its tiered partitions.
 pub(super) struct Lanes {
     all: RefCell<BTreeMap<ReplicaKey, Rc<Lane>>>,
     steps: Semaphore,
@@ -38,9 +40,10 @@ pub(super) struct Lanes {
 struct Lane {
     /// Held during a step, so that a backup and a round do not upload the same records.
     turn: Mutex<()>,
-    /// The segments that are due, by their ends: their sizes, and since when they have been due.
+    /// The segments that are due for upload, keyed by end offset. Each has its size and the time at
+    /// which it became due.
     waiting: RefCell<BTreeMap<i64, (u64, i64)>>,
-    /// The first offset of an open transaction that holds some of them up.
+    /// The first offset of an open transaction that delays the upload of some of those segments.
     held_at: Cell<Option<i64>>,
 }
 
@@ -90,7 +93,7 @@ impl Lane {
         self.held_at
             .set((unheld.due().len() > survey.due().len()).then_some(survey.stable_end));
         let due = unheld.due().iter().map(|segment| {
-            // An active segment has grown since it became due.
+            // Search a range, because an active segment may have grown since it became due.
             let known = before.range(start + 1..=segment.end.get()).next();
             start = segment.end.get();
             (
@@ -107,7 +110,8 @@ impl Lane {
 
 pub(super) async fn run(agent: Rc<Agent>) {
     loop {
-        // After a recovery of the quorum, producers wait for the next round.
+        // Rounds are more frequent after a quorum recovery, because producers then wait for the
+        // next round.
         let is_urgent = agent.image().remote().store().is_some_and(|it| it.is_held);
         let interval = agent.broker.config.remote.round_interval;
         tokio::time::sleep(if is_urgent {

@@ -1,4 +1,5 @@
-//! Runs backups and sweeps, when they are due or an operator asks. The live broker with the lowest id is in charge.
+//! Runs backups and sweeps, when they are due or an operator asks. The active broker with the
+//! lowest id is in charge.
 //!
 //! They run one at a time, because a sweep would invalidate a backup that is under way. It is safe if two brokers both believe
 //! that they are in charge: the controller then refuses the backup (T3).
@@ -36,12 +37,13 @@ const CLAIM_WITHIN: Duration = Duration::from_secs(5);
 /// The pause after periodic work has failed, unless its interval is shorter.
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 
-/// The jobs that may wait, and those whose outcomes are remembered.
+/// The most jobs that may wait, and also the most finished jobs whose outcomes are kept.
 const JOBS_MAX: usize = 16;
 
 const UNKNOWN: &str = "this broker does not know the action";
 
-/// A new cluster that has topics mentions the backups of other clusters for this long.
+/// A new cluster keeps warning about other clusters' backups while it has no topics, and at least
+/// until this broker has run for this long.
 const NEW_FOR: Duration = Duration::from_hours(24);
 
 #[derive(Clone, PartialEq, Eq)]
@@ -55,7 +57,8 @@ enum Work {
 
 #[derive(Default)]
 pub(super) struct Scheduler {
-    /// The operators' jobs. The work of those that have begun is `None`.
+    /// The operators' unfinished jobs, each with its id. The work is `None` once the job has
+    /// started.
     waiting: RefCell<VecDeque<(String, Option<Work>)>>,
     done: RefCell<VecDeque<Job>>,
     ordered: Notify,
@@ -155,7 +158,8 @@ impl Agent {
             _ => Work::Other(serde_json::from_str(action).map_err(|_| local(UNKNOWN))?),
         };
         if !matches!(work, Work::Other(Action::Attach { .. })) {
-            // A broker gets its directory, and checks it, just after its start.
+            // Wait briefly, because a broker that has just started is still getting and checking
+            // its directory.
             let deadline = clock::uptime() + CLAIM_WITHIN;
             while self.broker.config.remote.url.is_some()
                 && !self.trusts_store()
@@ -205,7 +209,8 @@ pub(super) async fn run(agent: Rc<Agent>) {
     }
 }
 
-/// What the loop remembers. A duty that has failed is not repeated before its time.
+/// The state of the scheduler's loop. The `*_at` deadlines delay the retry of a duty that has
+/// failed.
 struct Duties<'a> {
     agent: &'a Rc<Agent>,
     has_greeted: bool,
@@ -235,7 +240,8 @@ impl Duties<'_> {
         }
     }
 
-    /// Carries out the operators' next job, and returns whether there was one. Verifications and listings run beside the loop.
+    /// Runs the operators' next job, and returns whether there was one. Verifications, listings and
+    /// dry runs of a restore get their own tasks, so they do not block the loop.
     async fn take_order(&self) -> bool {
         let Some((id, work)) = self.agent.scheduler.begin_next() else {
             return false;
@@ -296,7 +302,8 @@ impl Duties<'_> {
         }
     }
 
-    /// The cluster's part of the store, if it has one and this broker does the periodic work.
+    /// The metadata of the cluster's store, if the cluster has a prefix and this broker is in
+    /// charge of the periodic work.
     fn directed_store(&self) -> Option<RemoteStore> {
         let is_director =
             self.agent.broker.config.remote.url.is_some() && self.agent.is_in_charge();
@@ -339,7 +346,7 @@ async fn mention_earlier_backups(agent: Rc<Agent>) {
             .remote()
             .store()
             .is_some_and(|it| it.generation == 0);
-    // The brokers may have no right to list other prefixes.
+    // Errors are ignored, because the brokers may not be permitted to list other prefixes.
     if is_new
         && !agent.image().is_recovered()
         && let Ok(Some(found)) = prefix::earlier_backups(&agent).await
@@ -427,7 +434,8 @@ async fn back_up(agent: &Agent, work: Work) -> Job {
         )
     });
     let error = lack.or_else(|| made.as_ref().err().map(ToString::to_string));
-    // Nothing repeats a failed `ottla backup now`, and its operator has seen the error.
+    // Without periodic backups, no problem is raised. Nothing would retry a failed
+    // `ottla backup now`, and the operator has already seen the error.
     if config.is_enabled {
         agent.problems.note(
             Subject::Backup,

@@ -36,7 +36,7 @@ pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What the metadata and this broker know.
+/// The status according to the metadata and this broker's own state.
 pub(super) fn of_broker(agent: &Agent) -> RemoteStatus {
     let (image, config, traffic) = (agent.image(), &agent.broker.config.remote, &agent.traffic);
     let (remote, store) = (
@@ -110,14 +110,15 @@ pub(super) fn of_broker(agent: &Agent) -> RemoteStatus {
     status
 }
 
-/// The status of the broker in charge, with what every other broker does.
+/// The status from the broker in charge, combined with the activity of all other brokers.
 pub(super) async fn of_cluster(agent: &Agent) -> RemoteStatus {
     let (mut status, ids) = (of_broker(agent), agent.live_brokers());
     if !agent.image().supports(Feature::Remote) {
         return status;
     }
     let (mut brokers, mut jobs, mut silent_brokers) = (Vec::new(), Vec::new(), Vec::new());
-    // A topic takes writes only once its leaders know that it is complete.
+    // A topic counts as restoring while any broker says so, because it accepts writes only once its
+    // leaders know that the restore is complete.
     let mut restoring = BTreeSet::from_iter(status.restoring.clone());
     for (id, answer) in ids.iter().zip(agent.ask(&ids, &Step::Status).await) {
         let Ok(mut other) = answer.and_then(|json| parsed::<RemoteStatus>(&json)) else {

@@ -1,4 +1,5 @@
-//! What brokers ask each other in `CoordinateRemote`. Every step is answered quickly, and long work is polled.
+//! The requests that brokers send each other in `CoordinateRemote`. Every step is answered quickly,
+//! and long work is polled.
 
 use std::rc::Rc;
 
@@ -18,11 +19,11 @@ pub(super) enum Step {
     Settings,
     /// Passes an operator's action to the broker in charge, which returns a `Ticket`.
     Order(String),
-    /// A step of the attempt at a backup that has this id.
+    /// A step of the backup attempt with this id.
     Backup(u64, cut::Step),
     /// Returns whether the broker's store has the object with this nonce. Older releases refuse this step and the following ones.
     Find(u64),
-    /// Returns what the broker's clock and settings say about the expiry of backups.
+    /// Returns the broker's view of the expiry of backups, based on its clock and its settings.
     Retention,
     /// Tells the broker which objects are lost.
     Lost(losses::Report),
@@ -32,7 +33,8 @@ pub(super) enum Step {
     Damaged,
     /// Returns the partitions of this topic that the broker has restored.
     Restored([u8; 16]),
-    /// Has the broker's coordinator store the positions of a group in a restored topic. It needs feature level 20.
+    /// Asks the broker's coordinator to store a group's positions in a restored topic. This needs
+    /// feature level 20.
     Positions(restore::Parcel),
 }
 
@@ -81,7 +83,7 @@ impl Agent {
             .collect()
     }
 
-    /// Asks all of the brokers at once.
+    /// Sends `step` to all of `brokers` concurrently, and returns their answers in the same order.
     pub(super) async fn ask(&self, brokers: &[BrokerId], step: &Step) -> Vec<Result<Vec<u8>>> {
         join_all(brokers.iter().map(async |id| {
             self.broker

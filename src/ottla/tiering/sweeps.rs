@@ -1,6 +1,7 @@
-//! Carries out sweeps, and keeps what the latest one has found.
+//! Runs sweeps, and keeps the findings of the latest one.
 //!
-//! The findings are not stored. A broker that takes charge finds them again with a dry run, before it makes a backup.
+//! The findings are not stored. A broker that takes charge recomputes them with a dry run, before
+//! it makes a backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +53,7 @@ pub(super) fn is_check_due(agent: &Agent) -> bool {
         && (agent.image().remote().is_in_use() || agent.connection().is_ok())
 }
 
-/// Makes the findings if they are due, and returns whether they are known now.
+/// Computes the findings if they are due, and returns whether they are known now.
 pub(super) async fn check(agent: &Agent) -> bool {
     if is_check_due(agent) {
         let checked = look(agent).await;
@@ -63,7 +64,7 @@ pub(super) async fn check(agent: &Agent) -> bool {
     !is_check_due(agent)
 }
 
-/// Renews the findings, and deletes nothing.
+/// Recomputes the findings with a dry run, which deletes nothing.
 pub(super) async fn look(agent: &Agent) -> Result<Swept> {
     let (_turn, connection) = (agent.scheduler.turn.lock().await, agent.connection()?);
     agent.confirm_without_upload(&connection).await?;
@@ -74,7 +75,8 @@ fn store_of(agent: &Agent) -> RemoteStore {
     agent.image().remote().store().cloned().unwrap_or_default()
 }
 
-/// A periodic sweep that is held by a doubt fails with [`Error::Outdated`], because the cause is reported as a problem of its own.
+/// Runs a sweep. If the brokers disagree on the retention or the time, a periodic sweep fails with
+/// [`Error::Outdated`], because the cause is reported as a separate problem.
 pub(super) async fn run(agent: &Agent, kind: Kind) -> Result<SweepReport> {
     let (_turn, connection) = (agent.scheduler.turn.lock().await, agent.connection()?);
     let (cloud, bucket) = (&connection.cloud, &connection.bucket);
@@ -140,7 +142,8 @@ pub(super) async fn run(agent: &Agent, kind: Kind) -> Result<SweepReport> {
     }));
     delays.truncate(NAMED_MAX);
     let mut report = report(agent, &swept, kind == Kind::DryRun, delays.clone());
-    // This is not listed as a problem, because the broker could not see the lifecycle rule that cures it.
+    // This is not listed as a problem, because the broker cannot see whether a lifecycle rule has
+    // already fixed it.
     if cloud.is_versioned() && swept.deleted.objects > 0 {
         let note = "the bucket is versioned, so it keeps deleted objects until a lifecycle rule expires noncurrent versions";
         report.delays.push(note.to_owned());
@@ -208,7 +211,7 @@ async fn pass(
         if let Some(error) = failed.filter(|_| is_check_due(agent)) {
             return Err(error.clone());
         }
-        // The same holds for metadata that are behind the store.
+        // Metadata that are behind the store also make objects look lost, so check for that first.
         if !(swept.missing.is_empty() && swept.skipped.is_empty()) {
             unless_full(agent.check_identity(connection).await)?;
         }
@@ -222,7 +225,8 @@ async fn pass(
     Ok(swept)
 }
 
-/// What this broker's clock and settings say. Time that the clock has jumped over does not count.
+/// This broker's view of the expiry of backups. Time that the clock has skipped in a jump does not
+/// count towards a backup's age.
 pub(super) fn retention(agent: &Agent) -> Retention {
     let (broker, image, now) = (&agent.broker, agent.image(), clock::expiry());
     let (own, longest) = (
@@ -239,7 +243,7 @@ pub(super) fn retention(agent: &Agent) -> Retention {
     }
 }
 
-/// B3: the retention on which all live brokers agree, or the doubt.
+/// B3: the retention on which all live brokers agree, or else the reason why they do not.
 async fn agreed(agent: &Agent) -> Result<Retention, String> {
     let is_retention = |name: &str| name == RETENTION || name.starts_with("log.retention.");
     if let Some(difference) =

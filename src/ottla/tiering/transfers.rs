@@ -1,4 +1,5 @@
-//! Limits how many chunks travel at once, and how fast. The limits can change while the node runs.
+//! Limits the number and the rate of concurrent chunk transfers. The limits can change while the
+//! node runs.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -42,7 +43,7 @@ pub(super) async fn follow_settings(agent: Rc<Agent>) {
     }
 }
 
-/// Changes how many chunks may be in memory. A reduction waits in line for the permits that it takes away.
+/// Changes how many chunks may be in memory. A reduction queues for the permits that it removes.
 async fn resize(semaphore: &Semaphore, permits: &Cell<usize>, wanted: usize) {
     let before = permits.replace(wanted);
     semaphore.add_permits(wanted.saturating_sub(before));

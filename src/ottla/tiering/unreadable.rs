@@ -31,7 +31,7 @@ const RECHECK_EVERY: Duration = Duration::from_mins(1);
 struct Finding {
     topic: [u8; 16],
     partition: i32,
-    /// After a restart, this is unknown until the loss is found again.
+    /// This is not stored, so after a restart it is `None` until the loss is found again.
     #[serde(skip)]
     first_offset: Option<i64>,
     last_offset: i64,
@@ -165,7 +165,8 @@ pub(super) async fn load(agent: Rc<Agent>) -> impl Future<Output = ()> {
             let (mut checked, mut cleared_at) = (BTreeSet::new(), clock::mono());
             loop {
                 for key in current().values().filter_map(Finding::key) {
-                    // A leader that replaces an object begins a new lineage.
+                    // A new lineage triggers a recheck, because a leader starts one when it
+                    // replaces an object.
                     if checked.insert((key, agent.broker.remote.log(key).map(|it| it.lineage))) {
                         recheck(&agent, key).await;
                     }
@@ -180,7 +181,8 @@ pub(super) async fn load(agent: Rc<Agent>) -> impl Future<Output = ()> {
     }
 }
 
-/// Ends a partition's findings, from its newest records back to the first object that is still lost.
+/// Clears a partition's findings whose objects are no longer lost. It goes from the newest offsets
+/// backwards, and stops at the first object that is still lost.
 pub(super) async fn recheck(agent: &Agent, key: ReplicaKey) {
     let (Ok(connection), directory) = (
         agent.connection(),

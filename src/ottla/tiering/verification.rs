@@ -1,6 +1,8 @@
-//! Reads everything in the store: at once for `ottla backup verify`, and slowly once a week.
+//! Verifies all objects in the store: at full speed for `ottla backup verify`, and slowly once a
+//! week.
 //!
-//! A verification runs beside backups and sweeps. It passes its findings to a dry run of a sweep, which knows what is still needed.
+//! A verification runs concurrently with backups and sweeps. It passes its findings to a dry run of
+//! a sweep, which determines whether the objects are still needed.
 
 mod conclusion;
 
@@ -28,13 +30,13 @@ const FILE: &str = "verification.json";
 const KEY: &str = "pass";
 const PASS_EVERY: Duration = Duration::from_hours(7 * 24);
 
-/// After this long, the slow pass stores its place and finds out again which objects are needed.
+/// After this long, the slow pass saves its position and recomputes which objects are needed.
 const STRETCH: Duration = Duration::from_hours(1);
 const NAMED_MAX: usize = 100;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Pass {
-    /// When all objects had last been read.
+    /// When the last complete pass ended.
     ended_ms: Option<i64>,
     /// The last object that the current pass has read.
     after: Option<String>,
@@ -49,7 +51,7 @@ pub(super) struct Verifier {
 
 struct Run<'a> {
     agent: &'a Agent,
-    /// The slow pass has a throttle of its own, and an uptime at which it pauses.
+    /// For the slow pass only: its own throttle, and the uptime at which it pauses.
     slow: Option<(Throttle, Duration)>,
     last: Cell<Option<Name>>,
     report: RefCell<VerifyReport>,
@@ -96,7 +98,7 @@ impl Inspector for Run<'_> {
             if clock::uptime() > *until || !self.agent.is_in_charge() {
                 return Err(Error::Outdated);
             }
-            // Each request has a price too.
+            // Charge a minimum for each object, because requests have a cost too.
             transfers::pace(throttle, bytes.max(64 << 10)).await;
         }
         transfers::pace(&self.agent.transfers.download_rate, bytes).await;
@@ -197,7 +199,8 @@ pub(super) async fn run(agent: Rc<Agent>) {
             throttle.set(Some(config.backup.verify_rate));
             let run = Run::new(&agent, Some((throttle, until)));
             run.last.set(after);
-            // Other work reports a store that fails, and this continues at the same object later.
+            // The error is ignored, because other tasks report a failing store. The pass resumes at
+            // the same object later.
             let has_ended = run.read(None).await.is_ok();
             (after, goes_on) = (
                 run.last.get().filter(|_| !has_ended),

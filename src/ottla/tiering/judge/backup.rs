@@ -50,9 +50,11 @@ pub(crate) struct Dating {
 }
 
 impl Dating {
-    /// The moment of the backup that follows `newest`, or `None` if the clock is behind that one and may be wrong.
+    /// The moment for the backup that follows `newest`. Returns `None` if the clock is behind
+    /// `newest` and may be wrong.
     ///
-    /// N2: the controller drops the backups that are dated after a new one. That takes other nodes' clocks, or an operator's order.
+    /// N2: the controller drops the backups that are dated after a new one. An earlier date
+    /// therefore needs confirmation by other nodes' clocks, or by an operator's order.
     pub(crate) fn moment(self, newest: Option<WallMillis>) -> Option<WallMillis> {
         let Some(newest) = newest.filter(|it| *it >= self.now) else {
             return Some(self.now);
@@ -65,32 +67,32 @@ impl Dating {
     }
 }
 
-/// What the brokers have reported in one attempt.
+/// The brokers' reports from one attempt.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     /// The brokers that were asked to take part.
     pub(crate) brokers: Vec<BrokerId>,
     pub(crate) failed_brokers: BTreeMap<BrokerId, String>,
     pub(crate) failed_partitions: BTreeMap<ReplicaKey, String>,
-    /// The logs that were cut, by the epochs of their leaders.
+    /// The logs that were cut, keyed by partition and leader epoch.
     pub(crate) logs: BTreeMap<(ReplicaKey, LeaderEpoch), LogBackup>,
     /// The ends of the logs whose records were left out.
     pub(crate) ends: BTreeMap<ReplicaKey, Offset>,
     /// The transaction coordinators that held their markers back before the cut.
     pub(crate) held: BTreeSet<(PartitionIndex, LeaderEpoch)>,
-    /// Those of them whose hold ran out before the cut had ended.
+    /// The coordinators in `held` whose hold expired before the cut had ended.
     pub(crate) lapsed: BTreeSet<(PartitionIndex, LeaderEpoch)>,
 }
 
-/// The content of a backup. It is complete if nothing is lacking.
+/// The content of a backup. The backup is complete if `lacks` is empty.
 #[derive(Debug, Default)]
 pub(crate) struct Verdict {
     pub(crate) logs: Vec<LogBackup>,
-    /// One sentence for each partition.
+    /// One sentence for each partition that the backup lacks.
     pub(crate) lacks: Vec<String>,
 }
 
-/// The partitions of which the metadata already show that a backup would lack them.
+/// The partitions that a backup would lack, as far as the metadata alone show.
 pub(crate) fn known_lacks(image: &MetadataImage) -> Vec<String> {
     let verdict = judge_each(image, |topic, key, state| {
         if !image.is_excluded_from_backups(topic.id()) {
@@ -102,7 +104,8 @@ pub(crate) fn known_lacks(image: &MetadataImage) -> Vec<String> {
 }
 
 impl Reports {
-    /// The attempt began with the image `first`, and `image` is from after the cut.
+    /// Decides which partitions the backup has. `first` is the image from the start of the attempt,
+    /// and `image` is from after the cut.
     pub(crate) fn judge(&self, first: &MetadataImage, image: &MetadataImage) -> Verdict {
         judge_each(image, |topic, key, state| {
             if image.is_excluded_from_backups(topic.id()) {
@@ -133,7 +136,8 @@ impl Reports {
         if let Some(end) = self.ends.get(&key) {
             return Ok(*end);
         }
-        // An operator excludes an offline partition to get complete backups again. A restore warns that it begins anew.
+        // Accept an offline partition, because operators exclude one to get complete backups again.
+        // A restore warns that the partition starts from scratch.
         if state.leader.is_none() {
             return Ok(Offset::ZERO);
         }
@@ -161,7 +165,8 @@ impl Reports {
         Ok(())
     }
 
-    /// The first leader of a new partition had not heard of it at the cut, so it had no records.
+    /// Whether the partition is new, and its first leader did not know of it at the cut. The
+    /// partition then had no records.
     fn was_empty(&self, first: &MetadataImage, key: ReplicaKey, state: &PartitionImage) -> bool {
         let topic = first.existing_or_kept(key.topic);
         let is_new = topic.and_then(|it| it.partition(key.partition)).is_none();
@@ -171,7 +176,8 @@ impl Reports {
     }
 }
 
-/// `judge` returns the partition's log, if a backup has one for it.
+/// Builds a verdict by calling `judge` for each partition. `judge` returns the partition's log, or
+/// `None` if a backup needs no log for it.
 fn judge_each(
     image: &MetadataImage,
     judge: impl Fn(&TopicImage, ReplicaKey, &PartitionImage) -> Result<Option<LogBackup>, Lack>,

@@ -1,4 +1,5 @@
-//! Decides on which earlier copies a backup may build. It must not name an object that a sweep may have deleted (T3).
+//! Decides which earlier copies a backup may reuse. A backup must not reference an object that a
+//! sweep may have deleted (T3).
 
 use ottla_remote::backup::LogBackup;
 use ottla_remote::name::Name;
@@ -14,7 +15,8 @@ pub(crate) const fn is_same_history(then: u64, now: u64) -> bool {
 /// The copies that must not build on those of the last backup.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Anew {
-    /// When a full backup was ordered, if this is one. Its attempts still build on each other.
+    /// The time at which a full backup was ordered, or `None` for an incremental backup. The
+    /// attempts of one full backup still build on each other.
     pub(crate) all: Option<i64>,
     pub(crate) partitions: Vec<([u8; 16], i32)>,
 }
@@ -37,7 +39,8 @@ pub(crate) struct LastPartial {
 }
 
 impl LastPartial {
-    /// Carries it over this broker's own sweep, which has begun `generation` and has kept the backups up to `newest_kept`.
+    /// Updates `known_in` after this broker's own sweep, which began `generation` and kept the
+    /// backups up to `newest_kept`. Returns `None` if the objects may have been deleted.
     pub(crate) fn after_sweep(self, generation: u64, newest_kept: Option<i64>) -> Option<Self> {
         let is_next_sweep = self.known_in + 1 == generation;
         let is_kept = newest_kept == Some(self.name.number);
@@ -47,7 +50,8 @@ impl LastPartial {
         })
     }
 
-    /// Whether a backup in `generation` builds on it, and not only on the newest complete backup.
+    /// Whether a backup in `generation` can build on this partial backup, in addition to the newest
+    /// complete backup.
     pub(crate) fn is_usable(self, generation: u64, newest_complete: Option<i64>) -> bool {
         self.known_in == generation && Some(self.name.number) > newest_complete
     }

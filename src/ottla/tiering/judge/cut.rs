@@ -29,7 +29,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// The offsets that the backup copies. It shares the earlier ones with the tier.
+    /// The offsets that the backup copies. For earlier offsets, the backup references the tier.
     pub(crate) fn judge(&self) -> Result<Range<Offset>, Objection> {
         let start = self.tier.as_ref().map_or(self.local_start, |it| it.end);
         let knows_committed = self.high_watermark >= self.epoch_start;
@@ -106,7 +106,8 @@ mod tests {
         assert_eq!(recovered.judge(), Err(Objection::Unsettled));
     }
 
-    /// The backup took the high watermark of a new leader, which can be below the offsets that groups have committed.
+    /// A new leader's high watermark is not a safe end, because it can be below the offsets that
+    /// groups have committed.
     #[test]
     fn b1_an_excluded_log_ends_behind_all_that_may_be_committed() {
         for (epoch_start, end) in [(15_u32, 20_u32), (25, 25)] {

@@ -11,7 +11,8 @@ use ottla_storage::batch::{BatchView, Batches};
 
 use super::basis::is_same_history;
 
-/// Whether a sweep has shown that nothing needs a damaged object any more. `known` are the damaged objects that it looked for.
+/// Whether a sweep has shown that a damaged object is no longer needed. `known` has the nonces of
+/// the damaged objects that the sweep looked for.
 pub(crate) fn is_unneeded(name: &Name, known: &BTreeSet<u64>, swept: &Swept) -> bool {
     let was_sought = known.contains(&name.nonce) && !swept.skipped.contains_key(&name.directory);
     was_sought && !swept.damaged.contains(&name.nonce)
@@ -24,15 +25,18 @@ pub(crate) fn with_losses(swept: &Swept) -> BTreeSet<Directory> {
     all.copied().collect_tree()
 }
 
-/// The directories that a sweep could not read for another reason. They may have losses, and reading them again would fail too.
+/// The directories that a sweep could not read for a reason other than a loss. They may have
+/// losses, and reading them again would fail too.
 pub(crate) fn unexamined(swept: &Swept) -> BTreeSet<Directory> {
     let skipped = swept.skipped.iter().filter(|(_, error)| !error.is_loss());
     skipped.map(|(it, _)| *it).collect_tree()
 }
 
-/// T4: whether the local log has another acknowledged record at an offset than an upload, which the recovered cluster then drops.
+/// T4: whether the local log has an acknowledged record at `at` that differs from the uploaded
+/// record. The recovered cluster then drops the upload.
 ///
-/// A local record of an earlier epoch was never committed, unless the node went on from a snapshot, so that it `is_overtaken`.
+/// A local record from an earlier epoch than the upload was never committed, unless the node
+/// continued from a disk snapshot (`is_overtaken`).
 pub(crate) fn contradicts(own: &[u8], uploaded: &[u8], at: Offset, is_overtaken: bool) -> bool {
     let Some((own, uploaded)) = batch_at(own, at).zip(batch_at(uploaded, at)) else {
         return false;
@@ -42,7 +46,8 @@ pub(crate) fn contradicts(own: &[u8], uploaded: &[u8], at: Offset, is_overtaken:
     was_acknowledged && own.bytes() != uploaded.bytes()
 }
 
-/// The batch that holds an offset. An empty batch stands for records that were given up, so it belongs to no history in particular.
+/// The batch that holds an offset. An empty batch is ignored, because it only fills skipped offsets
+/// and belongs to no particular history.
 fn batch_at(records: &[u8], at: Offset) -> Option<BatchView<'_>> {
     Batches::new(records)
         .map_while(Result::ok)
@@ -50,20 +55,23 @@ fn batch_at(records: &[u8], at: Offset) -> Option<BatchView<'_>> {
         .filter(|it| it.header().record_count() > 0)
 }
 
-/// Whether a backup may fill holes in this `generation`. A history that was lost may have had other records in the same leader epoch.
+/// Whether a backup may fill holes in this `generation`. A backup from a lost history may not,
+/// because it can have different records in the same leader epoch.
 pub(crate) const fn may_lend(backup: &Entry, generation: u64) -> bool {
     backup.recorded.is_some()
         || (backup.is_partial && is_same_history(backup.generation, generation))
 }
 
-/// What the local log shows of the cleaner's work since a backup that has records of a hole.
+/// The evidence in the local log of compaction since a backup that has records for a hole.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Cleaning {
-    /// The backup ends inside the hole. The topic may have been compacted until lately, which only the gaps of its log show.
+    /// The backup ends inside the hole. The topic may have been compacted until recently, in which
+    /// case only the gaps in its log show that.
     Unknown { is_compacted: bool, has_gaps: bool },
     /// The log has no gaps after the hole.
     Untouched,
-    /// The log has gaps after the hole. The sizes are those of the records from the hole's end to the backup's end.
+    /// The log has gaps after the hole. Both sizes cover the records from the hole's end to the
+    /// backup's end.
     Gaps {
         backup_bytes: u64,
         /// `None` if the backup has no such records, or the log cannot measure them.
@@ -81,7 +89,7 @@ impl Cleaning {
                 has_gaps,
             } => is_compacted || has_gaps,
             Self::Untouched => false,
-            // Gaps that the backup has too do no harm.
+            // Equal sizes mean that the backup has the same gaps, which are harmless.
             Self::Gaps {
                 backup_bytes,
                 local_bytes,
@@ -138,7 +146,8 @@ mod tests {
         }
     }
 
-    /// A directory that a sweep had skipped was read again for its findings, which failed the whole sweep.
+    /// A directory that a sweep could not read must not be read again for the findings, because
+    /// that would fail the whole sweep.
     #[test]
     fn a_skipped_directory_has_losses_only_if_the_store_has_said_so() {
         let directory = Directory::Backups;
@@ -183,7 +192,8 @@ mod tests {
         }
     }
 
-    /// T4: the filler of `--skip-lost` differed from the uploaded batch, so a recovery dropped the uploads after it.
+    /// T4: the empty batch that `--skip-lost` writes differs from the uploaded batch. That must not
+    /// make a recovery drop the later uploads.
     #[test]
     fn skipped_records_are_no_evidence_of_another_history() {
         let mut filler = batch(3, 1);

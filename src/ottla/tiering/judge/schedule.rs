@@ -1,6 +1,7 @@
 //! Decides when the periodic backups and sweeps are due.
 //!
-//! A time that lies more than one interval ahead comes from a wrong clock. It is ignored, or it would put off all further work.
+//! A recorded time that is more than one interval in the future comes from a wrong clock. It is
+//! ignored, because it would postpone all further work.
 
 use std::time::Duration;
 
@@ -8,10 +9,11 @@ use ottla_storage::time::WallMillis;
 
 use crate::metadata::remote::RemoteStore;
 
-/// A scheduled backup waits at most this long for a clock that is in doubt. One that is dated in the future would pass for the newest.
+/// A scheduled backup waits at most this long for a clock that is in doubt. It waits because a
+/// backup that is dated in the future would be mistaken for the newest.
 const CLOCK_PATIENCE: Duration = Duration::from_mins(10);
 
-/// Failing backups put off a sweep for at most this many of its intervals.
+/// Failing backups postpone a sweep for at most this many sweep intervals.
 const PUT_OFF_INTERVALS: u32 = 24;
 
 /// Why periodic work does not run now.
@@ -44,12 +46,14 @@ pub(crate) struct Schedule {
     pub(crate) has_failed: bool,
     /// Whether the feature level allows partial backups.
     pub(crate) allows_partial: bool,
-    /// How long this broker has run, if the cluster still copies from the prefix that it was restored from.
+    /// This broker's uptime, if the cluster is still copying from the prefix that it was restored
+    /// from.
     pub(crate) copying_for: Option<Duration>,
 }
 
 impl Schedule {
-    /// `doubted_for` is the time since the broker last trusted its clock, or `None` if it does so now.
+    /// Decides whether a periodic backup is due. `doubted_for` is the time since the broker last
+    /// trusted its clock, or `None` if it trusts the clock now.
     pub(crate) fn judge_backup(&self, doubted_for: Option<Duration>) -> Result<(), Wait> {
         if !self.is_enabled {
             return Err(Wait::Disabled);
@@ -203,7 +207,7 @@ mod tests {
             (50_000, true, false, None, Err(Wait::Held)),
             (23_999, false, true, None, Err(Wait::BackupFailed)),
             (24_000, false, true, None, Ok(())),
-            // Failing backups put off all sweeps until the date that a wrong clock had recorded.
+            // Failing backups must not postpone sweeps until a date that a wrong clock recorded.
             (-1001, false, true, None, Ok(())),
             (1000, false, true, Some(1999), Ok(())),
             (1000, false, true, Some(2000), Err(Wait::BackupFailed)),

@@ -15,7 +15,8 @@ pub(crate) enum Step<'a> {
     Keep,
 }
 
-/// `knows_stamps` is the feature level that an attachment needs. `is_probed` says that this process has used the prefix before.
+/// Decides the next step. `knows_stamps` is whether the feature level allows attaching a prefix.
+/// `is_probed` is whether this process has used the prefix before.
 pub(crate) fn next_step(store: &RemoteStore, knows_stamps: bool, is_probed: bool) -> Step<'_> {
     let is_recovered = store.is_held && knows_stamps;
     match &store.id {
@@ -31,14 +32,16 @@ pub(crate) fn next_step(store: &RemoteStore, knows_stamps: bool, is_probed: bool
 pub(crate) enum Resemblance {
     /// It has records of one of the cluster's topics.
     Topics,
-    /// Only its mark has the cluster's id.
+    /// Only the cluster id in the prefix's mark matches.
     Id,
     Nothing,
 }
 
-/// The prefix that a recovered cluster had, or else the candidates among which the operator chooses.
+/// The prefix that a recovered cluster had, or else the candidates from which the operator must
+/// choose.
 ///
-/// Many clusters have the id of an example, and a restored cluster has the topics of its original, so only one prefix may fit at all.
+/// Many clusters copy their id from an example, and a restored cluster has the topics of its
+/// original. A prefix is therefore chosen only if no other prefix matches in either way.
 pub(crate) fn forgotten_prefix(prefixes: &[(String, Resemblance)]) -> Result<String, Vec<String>> {
     let with = |wanted: Resemblance| -> Vec<String> {
         let found = prefixes.iter().filter(|(_, it)| *it == wanted);
@@ -55,7 +58,8 @@ pub(crate) fn forgotten_prefix(prefixes: &[(String, Resemblance)]) -> Result<Str
 /// Why a broker may not upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Doubt {
-    /// This broker does not see the new object, so one of the two has a copy of the store.
+    /// The named broker does not see the new object, so either it or this broker uses a copy of the
+    /// store.
     Denied(BrokerId),
     Unconfirmed,
 }
@@ -63,7 +67,8 @@ pub(crate) enum Doubt {
 /// The result of asking the other brokers to look for a new object.
 #[derive(Clone, Debug)]
 pub(crate) struct Proof {
-    /// Whether each live broker sees the object. One that gave no answer uploads nothing without a proof of its own.
+    /// Whether each live broker sees the object, or `None` if it did not answer. Such a broker
+    /// uploads nothing until its own proof succeeds.
     pub(crate) answers: Vec<(BrokerId, Option<bool>)>,
     /// The number of other brokers, live or not.
     pub(crate) other_count: usize,
@@ -72,7 +77,8 @@ pub(crate) struct Proof {
 }
 
 impl Proof {
-    /// No broker may deny. The first proof also needs half of all brokers, and one other if any is live.
+    /// Fails if any broker does not see the object. The first proof also needs at least half of all
+    /// brokers to see it, counting this one, and at least one other broker if any is live.
     pub(crate) fn judge(&self) -> Result<(), Doubt> {
         let who_said = |answer| self.answers.iter().filter(move |it| it.1 == Some(answer));
         if let Some((id, _)) = who_said(false).next() {

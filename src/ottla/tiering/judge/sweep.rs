@@ -13,7 +13,7 @@ pub(crate) enum Kind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// B3: the brokers doubt a clock or a retention.
+    /// B3: the sweep does not run, because the brokers do not agree on the time or the retention.
     Wait,
     /// The sweep only reports what it would delete.
     Count,
@@ -22,7 +22,8 @@ pub(crate) enum Verdict {
 }
 
 impl Kind {
-    /// An operator's sweep runs in spite of a doubt, because a full store must have a way out. No backup expires in it.
+    /// An operator's sweep runs even if the brokers disagree (`has_doubt`), because a full store
+    /// needs a way to free space. No backup expires in such a sweep.
     pub(crate) const fn judge(self, has_doubt: bool) -> Verdict {
         match self {
             Self::DryRun => Verdict::Count,
@@ -38,7 +39,8 @@ impl Kind {
         }
     }
 
-    /// The `unreadable` backups that the sweep removes from the metadata. A damaged one stays until the operator deletes its object.
+    /// The `unreadable` backups that the sweep removes from the metadata. A damaged backup stays
+    /// until the operator deletes its object.
     pub(crate) fn gives_up(self, unreadable: &BTreeMap<i64, Error>) -> Vec<i64> {
         if !matches!(self, Self::Ordered { .. }) {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! Carries out `ottla backup restore` up to the point from which the leaders copy the records.
+//! Runs `ottla backup restore` up to the point where the leaders start to copy the records.
 
 use ottla_client::remote::Receipt;
 use ottla_remote::backup::{Backup, LogBackup};
@@ -20,7 +20,8 @@ use crate::metadata::remote::{RemoteChange, TopicRestore};
 use crate::telemetry::listing::{listed, sentences};
 use crate::tiering::{Agent, damage, local};
 
-/// Begins to restore `topic` under `name`. If that is under way already, the caller only has to wait for it.
+/// Starts restoring `topic` under `name`. If the same restore is already running, the caller only
+/// has to wait for it.
 pub(in crate::tiering) async fn begin(
     agent: &Agent,
     topic: &str,
@@ -180,7 +181,7 @@ async fn choose(
     }
 }
 
-/// What the backup has under the name, and the same in words.
+/// Determines what the backup has under the name `topic`. Also returns a description for messages.
 async fn look_into(backup: &Listed, topic: &str) -> Result<(Content, String)> {
     let source = match backup.read().await.and_then(|it| Source::named(&it, topic)) {
         Ok(Some(source)) => source,
@@ -201,7 +202,8 @@ async fn look_into(backup: &Listed, topic: &str) -> Result<(Content, String)> {
     })
 }
 
-/// Fails if the topic cannot come back from this backup. Returns a warning if only other parts of the backup are damaged.
+/// Fails if the topic cannot be restored from this backup. Returns a warning if only other parts of
+/// the backup are damaged.
 async fn check(
     agent: &Agent,
     chosen: &Listed,
@@ -229,7 +231,7 @@ async fn check(
     }))
 }
 
-/// The topic exists by now, so a failure is only a warning.
+/// Restores the groups' positions. The topic already exists, so a failure is only a warning.
 async fn bring_groups(agent: &Agent, name: &str, groups: &Groups) -> bring::Outcome {
     let image = agent.image();
     let names = listed(groups.keys());
@@ -272,7 +274,8 @@ impl Source {
         })
     }
 
-    /// Fits the topic into today's cluster, and returns the warnings for the operator.
+    /// Adapts the topic's settings and replication factor to the current cluster, and returns the
+    /// warnings for the operator.
     fn adapt(
         &mut self,
         agent: &Agent,

@@ -1,6 +1,8 @@
-//! Takes the positions from a backup to the groups' coordinators, and then lets the leaders fill the topic.
+//! Sends the groups' positions from a backup to their coordinators, and then lets the leaders fill
+//! the topic.
 //!
-//! A coordinator stores a position only where the group has none, so any broker that takes charge can repeat all of this.
+//! A coordinator stores a position only if the group has none for that partition. Any broker that
+//! takes charge can therefore safely repeat these steps.
 
 use std::time::Duration;
 
@@ -29,13 +31,14 @@ use crate::wire::versioned;
 
 const GROUPS_AT_ONCE: usize = 16;
 
-/// This many offsets fit into one batch of a coordinator's log. A queue's progress is larger, and travels alone.
+/// This many offsets fit into one batch of a coordinator's log. A queue's progress is larger, so
+/// each is sent in its own parcel.
 const OFFSETS_AT_ONCE: usize = 64;
 
 const COORDINATOR_WITHIN: Duration = Duration::from_secs(20);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// The version of a progress that includes its tally.
+/// The format version in which a queue's progress includes its tally.
 const PROGRESS_VERSION: i16 = 1;
 
 /// Some positions of one group, on their way to its coordinator.
@@ -52,7 +55,8 @@ pub(in crate::tiering) struct Parcel {
 /// A coordinator's final answer.
 #[derive(Serialize, Deserialize)]
 pub(in crate::tiering) enum Reply {
-    /// The group keeps another position in these partitions.
+    /// The positions are stored, except in the partitions `kept`, where the group keeps a different
+    /// position.
     Stored {
         kept: Vec<i32>,
     },
@@ -67,7 +71,7 @@ pub(super) struct Outcome {
     pub(super) warnings: Vec<String>,
 }
 
-/// Continues the work of a broker that has failed, or of a command that could not finish it.
+/// Resumes storing the positions, after a broker has failed or a command could not finish.
 pub(super) async fn resume(agent: &Agent, topic: TopicId, state: &MirroredTopic) -> Result<()> {
     let _turn = agent.restores.turn.lock().await;
     if !agent.image().awaits_positions(topic) {
@@ -92,7 +96,7 @@ pub(super) async fn resume(agent: &Agent, topic: TopicId, state: &MirroredTopic)
     Ok(())
 }
 
-/// Stores the positions, and thaws the topic. The caller holds the turn.
+/// Stores the positions, and thaws the topic. The caller must hold `Restores::turn`.
 pub(super) async fn bring(agent: &Agent, topic: TopicId, groups: &Groups) -> Result<Outcome> {
     // After the thaw, a group may have moved on from the position that it was given.
     let is_awaited = agent.image().awaits_positions(topic);
@@ -126,7 +130,7 @@ pub(super) async fn bring(agent: &Agent, topic: TopicId, groups: &Groups) -> Res
             .record(RemoteChange::ThawRestore(topic.to_bytes()))
             .await
         {
-            // Another broker has done it, or the topic was deleted.
+            // Another broker has thawed the topic, or the topic was deleted.
             Err(Error::Outdated) => {}
             recorded => recorded?,
         }
@@ -200,7 +204,7 @@ fn unpack(parcel: Parcel) -> Option<RestorePositions> {
     })
 }
 
-/// Repeats the step while the coordinator moves or loads.
+/// Sends `step` to the group's coordinator, and retries while the coordinator moves or loads.
 async fn deliver(agent: &Agent, id: &GroupId, step: &Step) -> Result<Reply> {
     let deadline = clock::uptime() + COORDINATOR_WITHIN;
     loop {

@@ -1,4 +1,4 @@
-//! Chooses the backup from which a topic comes back. Pure.
+//! Chooses the backup from which a topic is restored. Pure.
 //!
 //! A name may have belonged to several topics. The newest one is often a successor that a producer has created by accident, so the
 //! operator has to choose.
@@ -15,7 +15,7 @@ pub(super) enum Content {
     Whole(TopicId),
 }
 
-/// The numbers are positions in the list of backups.
+/// The result of `choose`. The numbers are indexes into the list of backups.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Take {
@@ -29,7 +29,7 @@ pub(super) enum Verdict {
     SeveralTopics(Vec<usize>),
     /// Only these backups have the topic, and they may be another cluster's.
     Unproven(Vec<usize>),
-    /// This backup may be the right one.
+    /// This backup cannot be read, but may be the right one.
     Unreadable(usize),
     NoBackup,
 }
@@ -43,9 +43,11 @@ impl Content {
     }
 }
 
-/// `backups` has the newest one first. If the operator has named a backup, it has only that one.
+/// Chooses among `backups`, which must be ordered newest first. If the operator has named a backup,
+/// the list has only that one.
 ///
-/// Only the first `trusted` backups are this cluster's own or were named. The others have its id, which proves nothing (decision 0039).
+/// Only the first `trusted` backups are this cluster's own or were named by the operator. The
+/// others merely have the same cluster id, which proves nothing (decision 0039).
 pub(super) fn choose(backups: &[Content], trusted: usize) -> Verdict {
     let best = best_of_each_topic(backups);
     if best.len() > 1 {
@@ -125,7 +127,8 @@ mod tests {
         }
     }
 
-    /// A restore took the topic of another cluster that had the same id and shared the store.
+    /// A restore must not silently take the topic of another cluster that has the same id and
+    /// shares the store.
     #[test]
     fn a_backup_in_an_earlier_prefix_is_taken_only_if_it_is_named() {
         let old = Whole(TopicId::from_wire([1; 16]).unwrap());

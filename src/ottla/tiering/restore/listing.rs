@@ -1,4 +1,5 @@
-//! `ottla backup list TOPIC`: what each backup has under a name. All of it is derived from objects that every release has written.
+//! Implements `ottla backup list TOPIC`, which shows what each backup has under a topic name. It
+//! needs only objects that every release writes.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -15,7 +16,8 @@ use crate::tiering::{Agent, damage, local};
 
 const BACKUPS_MAX: usize = 1000;
 
-/// The work of one listing, in downloaded bytes. The newest backup is examined even if it costs more.
+/// The limit on the work of one listing, in downloaded bytes. The newest backup is examined even if
+/// it costs more.
 const BUDGET: u64 = 1 << 30;
 const MANIFEST_COST: u64 = 128 << 10;
 const LOG_COST: u64 = 4 << 10;
@@ -29,7 +31,7 @@ struct Costs {
 }
 
 impl Costs {
-    /// Whether the next older backup is examined.
+    /// Adds the cost of the next older backup, and returns whether the budget allows examining it.
     fn admit(&mut self, topic: &Source, offsets: Option<&Source>) -> bool {
         if self.spent > BUDGET {
             return false;
@@ -61,7 +63,7 @@ impl Costs {
 
 /// A backup whose groups have yet to be read.
 struct Examined {
-    /// The position of its line.
+    /// The index of the backup's entry in `Listing::lines`.
     line: usize,
     place: Rc<Place>,
     topic: Source,

@@ -19,10 +19,11 @@ const APPEND_BYTES: usize = 1 << 20;
 const COMMIT_WITHIN: Duration = Duration::from_secs(30);
 const COMMIT_POLL: Duration = Duration::from_millis(2);
 
-/// A tiered partition is uploaded after this many chunks, so that it need not fit onto the disks.
+/// A tiered partition is uploaded each time this many chunks were restored, so that the whole
+/// partition need not fit on the local disks.
 const CHUNKS_PER_UPLOAD: usize = 32;
 
-/// Returns the committed end.
+/// Restores the partition from `source`, and returns the committed end offset.
 pub(super) async fn restore(
     agent: &Agent,
     partition: &Partition,
@@ -44,7 +45,8 @@ pub(super) async fn restore(
             let before = end()?;
             for chunk in chunks {
                 let bytes = backup.place.read_chunk(agent, directory, &chunk).await?;
-                // The log may take only a part of a piece, so each piece begins at the log's end.
+                // The log may accept only a part of a piece, so each piece starts at the log's
+                // current end.
                 while let piece = piece_from(Excerpt::records(&bytes).unwrap_or_default(), end()?)
                     && !piece.is_empty()
                 {
@@ -83,7 +85,8 @@ fn piece_from(records: &[u8], end: Offset) -> &[u8] {
     &records[skipped..][..length]
 }
 
-/// B1: no coordinator knows the transactions that were open at the backup.
+/// B1: aborts the transactions that were open at the backup's moment, because no coordinator knows
+/// them.
 async fn abort_open_transactions(partition: &Partition, moment: WallMillis) -> Result<()> {
     let producers = partition.replica.producers().await.ok_or(Error::Outdated)?;
     for (id, entry) in &producers {
@@ -120,7 +123,8 @@ async fn take(partition: &Partition, step: Step) -> Result<()> {
             .replica
             .mirror(partition.epoch, end, step.clone())
             .await;
-        // The log's files may not be ready yet, and giving up would download the chunk again.
+        // Retry, because the log's files may not be ready yet, and a failure would cause the chunk
+        // to be downloaded again.
         if taken != Err(NotTaken::Outdated)
             || partition.view()?.log.log_end() != end
             || clock::uptime() > deadline

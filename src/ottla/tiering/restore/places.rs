@@ -1,6 +1,8 @@
-//! Finds the backups from which a topic can come back: the cluster's own, and those that it had before `ottla cluster restore`.
+//! Finds the backups from which a topic can be restored: the cluster's own, and those from before
+//! `ottla cluster restore`.
 //!
-//! B2 and T3: an earlier prefix is only read, through a bucket that no upload and no sweep gets. Its objects are never recorded.
+//! B2 and T3: an earlier prefix is read-only. Its bucket is never passed to an upload or a sweep,
+//! and its objects are never recorded.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -69,7 +71,7 @@ impl Listed {
         Ok(self.entry.read(self.place.bucket()).await?.0)
     }
 
-    /// The beginning of a description.
+    /// A description of the backup with only its moment, its prefix and whether it is partial.
     pub(super) fn line(&self) -> TopicInBackup {
         TopicInBackup {
             moment_ms: self.entry.id,
@@ -133,7 +135,8 @@ pub(super) fn has_history(image: &MetadataImage) -> bool {
         .is_some_and(|it| era(it.generation) > 0)
 }
 
-/// The backups of earlier eras in other prefixes, with the newest first. A rehearsal of the same restore is in this cluster's era.
+/// The backups of earlier eras in other prefixes, newest first. This excludes the backups from a
+/// rehearsal of the same restore, because they are in this cluster's era.
 async fn earlier(agent: &Agent, warnings: &mut Vec<String>) -> Result<Vec<Listed>> {
     let image = agent.image();
     let Some(store) = image.remote().store().filter(|_| has_history(&image)) else {
@@ -156,7 +159,8 @@ async fn earlier(agent: &Agent, warnings: &mut Vec<String>) -> Result<Vec<Listed
     Ok(all)
 }
 
-/// The other prefixes of a cluster with this one's id. Only the brokers' settings and the metadata say where to look for them.
+/// The other prefixes that are marked with this cluster's id. The search covers only the locations
+/// in the brokers' settings and in the metadata.
 async fn prefixes(
     agent: &Agent,
     image: &MetadataImage,

@@ -1,7 +1,8 @@
 //! Decides where a group continues in a restored topic. Pure.
 //!
-//! A consumer whose offset lies outside the log applies `auto.offset.reset`, and may skip every record. Each position therefore moves
-//! into the offsets that the backup has. The group's coordinator decides whether the group needs it (`coordinator/group/readers.rs`).
+//! A consumer whose offset is outside the log applies `auto.offset.reset`, and may skip every
+//! record. Each position is therefore clamped to the offsets that the backup has. The group's
+//! coordinator decides whether the group needs the position (`coordinator/group/readers.rs`).
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ use crate::metadata::PartitionIndex;
 /// The groups that have a position in one topic.
 pub(super) type Groups = BTreeMap<GroupId, Positions>;
 
-/// The offsets `start..end` that a backup has of a partition.
+/// The offsets `start..end` of one partition in a backup.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
     pub(super) start: Offset,
@@ -27,7 +28,8 @@ impl Bounds {
             Position::Committed(offset, metadata) => {
                 Position::Committed((*offset).max(self.start).min(self.end), metadata.clone())
             }
-            // The leader moves a queue's start up to the log's, and counts the jobs in between as expired.
+            // Only the end is clamped. The leader advances a queue's start to the log start, and
+            // counts the jobs in between as expired.
             Position::Shared(progress) => Position::Shared(progress.copied_up_to(self.end.get())),
         }
     }
@@ -41,7 +43,8 @@ impl Bounds {
     }
 }
 
-/// The positions to bring into a topic that has these partitions.
+/// Clamps each position to its partition's `bounds`. Drops the positions in other partitions, and
+/// the groups that have none left.
 pub(super) fn to_bring(mut groups: Groups, bounds: &BTreeMap<PartitionIndex, Bounds>) -> Groups {
     for positions in groups.values_mut() {
         positions.retain(|index, position| {

@@ -7,7 +7,8 @@ use ottla_storage::{LeaderEpoch, Offset};
 
 use crate::metadata::PartitionIndex;
 
-/// A leader has copied a whole partition, and its replicas have confirmed the records up to `end`.
+/// A report that a leader has copied a whole partition, and that its replicas have confirmed the
+/// records up to `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Completion {
     pub(super) partition: PartitionIndex,
@@ -43,7 +44,8 @@ impl Facts {
             .collect_tree();
         let mut current = Vec::new();
         for &(partition, epoch) in &self.epochs {
-            // After an unclean election, the new leader may have records left to copy.
+            // Only the current leader's report counts. After an unclean election, the new leader
+            // may have records left to copy.
             let Some(completion) = reports.get(&(partition, epoch)) else {
                 return Verdict::AwaitLeader(partition);
             };

@@ -22,23 +22,26 @@ use crate::tiering::{Agent, aside};
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) groups: Groups,
-    /// Why there may be more, in full sentences.
+    /// The reasons why `groups` may be incomplete, in full sentences.
     pub(super) gaps: Vec<String>,
 }
 
-/// The state after the last backup that was read. A later backup usually has the same chunks and some more, and continues from here.
+/// The replay state after the last backup that was read. A later backup usually has the same chunks
+/// and some more, so its replay continues from this state.
 #[derive(Default)]
 pub(super) struct Replays(BTreeMap<PartitionIndex, Replay>);
 
 struct Replay {
     topic: TopicId,
     readers: Readers,
-    /// The nonces of the chunks that it has applied.
+    /// The nonces of the chunks that were applied to `readers`.
     applied: Vec<u64>,
 }
 
 impl Replays {
-    /// `offsets` is the backup's `__consumer_offsets`. Only a failure that may pass is an error.
+    /// Reads the positions of the groups in `topic`. `offsets` is the backup's
+    /// `__consumer_offsets`. Only a failure that may be transient is an error. Lost or invalid
+    /// records are reported in `Found::gaps`.
     pub(super) async fn read(
         &mut self,
         agent: &Agent,
@@ -86,7 +89,8 @@ impl Replays {
     }
 }
 
-/// The inner error says why the records cannot be understood.
+/// Replays one partition of `__consumer_offsets`. The inner error says why its records cannot be
+/// decoded.
 async fn replay(
     agent: &Agent,
     place: &Place,

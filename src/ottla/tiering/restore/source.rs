@@ -18,19 +18,19 @@ pub(super) struct Source {
     pub(super) id: TopicId,
     pub(super) name: String,
     pub(super) partition_count: usize,
-    /// A partial backup may lack some.
+    /// The logs of the partitions. A partial backup may lack some.
     pub(super) logs: BTreeMap<PartitionIndex, LogBackup>,
     pub(super) bounds: BTreeMap<PartitionIndex, Bounds>,
     pub(super) replication_factor: usize,
     pub(super) settings: Overrides,
 }
 
-/// How much of a topic a description spells out. Its totals always cover everything.
+/// Limits on the entries that a topic's description lists. Its totals always cover everything.
 #[derive(Clone, Copy)]
 pub(super) struct Detail {
     partitions: usize,
     groups: usize,
-    /// For all groups together.
+    /// The limit on the offsets of all groups together.
     offsets: usize,
 }
 
@@ -56,7 +56,7 @@ impl Source {
         Self::find(backup, &|id, _| id == wanted)
     }
 
-    /// The topic that holds the groups. A cluster that has never had a group lacks it.
+    /// The backup's `__consumer_offsets`. A cluster that has never had a group lacks that topic.
     pub(super) fn of_groups(backup: &Backup) -> Result<Option<Self>> {
         Self::named(backup, GROUP_TOPIC)
     }
@@ -103,7 +103,7 @@ impl Source {
                 self.partition_count += 1;
                 self.replication_factor = self.replication_factor.max(replicas);
             }
-            // These lists name the old replicas.
+            // Drop the lists of throttled replicas, because they name the old replicas.
             Record::Config { key, .. } if key.ends_with(".replication.throttled.replicas") => {}
             Record::Config {
                 resource,

@@ -1,6 +1,7 @@
 //! Decides what an operator's verification reports. Pure.
 //!
-//! Sweeps go on during a verification, so an object that it could not read may only have expired. A dry run afterwards tells.
+//! Sweeps continue during a verification, so an unreadable object may merely have expired. A dry
+//! run after the verification distinguishes the two cases.
 
 use crate::telemetry::listing::listed;
 
@@ -13,9 +14,9 @@ pub(super) struct Failure {
 
 #[derive(Default)]
 pub(super) struct Facts {
-    /// The one backup that was verified, if it was not everything.
+    /// The id of the single backup that was verified, or `None` if everything was verified.
     pub(super) only: Option<i64>,
-    /// Whether a sweep has begun since the start.
+    /// Whether a sweep has begun since the verification started.
     pub(super) was_swept: bool,
     pub(super) unreadable_backups: Vec<Failure>,
     pub(super) lost_objects: Vec<Failure>,
@@ -26,7 +27,7 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    /// The problems. Everything that was verified is intact if there are none.
+    /// Returns the problems to report. If there are none, everything that was verified is intact.
     pub(super) fn conclude(self) -> Vec<String> {
         // The operator has asked about this backup, so it does not matter why it is incomplete.
         let is_single = self.only.is_some();

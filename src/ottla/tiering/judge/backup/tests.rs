@@ -1,4 +1,4 @@
-//! The verdicts about a cluster with one partition, which broker 1 leads.
+//! Tests the verdicts for a cluster with one partition, which broker 1 leads.
 
 use uuid::Uuid;
 
@@ -13,7 +13,7 @@ const KEY: ReplicaKey = ReplicaKey {
 };
 const CHANGED: Result<i64, &str> = Err("t-0 (it changed while the backup was being made)");
 
-/// The topic has each of the `switches` set to true.
+/// An image with one topic, in which each of the settings `switches` is true.
 fn image(name: &str, leader: i32, leader_epoch: i32, switches: &[&str]) -> MetadataImage {
     let id = KEY.topic.to_bytes();
     let state = PartitionState {
@@ -55,7 +55,7 @@ fn nothing() -> Reports {
     }
 }
 
-/// The log was cut at offset 20.
+/// Reports in which the leader of `epoch` has cut the log at offset 20.
 fn cut_in(epoch: u16, tier: Option<RemoteLog>) -> Reports {
     let log = LogBackup {
         topic: KEY.topic.to_bytes(),
@@ -91,7 +91,8 @@ fn failed_partition() -> Reports {
     }
 }
 
-/// `expected` is the end of the partition in the backup, or the sentence about its lack.
+/// `expected` is the partition's end offset in the backup, or the sentence that explains why the
+/// backup lacks the partition.
 #[track_caller]
 fn assert_verdict(verdict: &Verdict, expected: Result<i64, &str>) {
     let ends = verdict.logs.iter().map(|it| Ok(it.copy.end));
@@ -150,8 +151,8 @@ fn b2_a_backup_shares_only_a_tier_that_the_cluster_keeps_in_its_own_prefix() {
     }
 }
 
-/// A backup was called complete although no leader had reported the end of an excluded partition. After a restore, that partition began
-/// at offset 0, and its groups were ahead.
+/// A backup is not complete unless a leader has reported the end of each excluded partition. After
+/// a restore, that partition would start at offset 0, behind its groups' offsets.
 #[test]
 fn b1_an_excluded_partition_that_has_a_leader_needs_its_end() {
     let led = image("t", 1, 3, &[BACKUP_EXCLUDE]);
