@@ -1,8 +1,10 @@
-//! The settings that all nodes should agree on, and what holds while they do not (decision 0045).
+//! The settings that all nodes should agree on, and the values that apply while they differ
+//! (decision 0045).
 //!
-//! Each node declares its values, and the controller records them in the metadata. A setting that deletes takes the value that keeps
-//! the most. For a partition's records, only the nodes that hold its replicas count. Any other setting keeps its meaning, and a
-//! difference is only reported.
+//! Each node declares its values, and the controller records them in the metadata. A setting that
+//! deletes data takes the value that keeps the most data. For a partition's records, only the nodes
+//! that hold its replicas count. For any other setting, a difference changes nothing and is only
+//! reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,23 +20,23 @@ use crate::{
 /// The setting that turns off sidelining, and the early removal of silent followers from ISRs.
 pub const SIDELINE_ENABLE: &str = broker_keys::BROKER_SIDELINE_ENABLE.name;
 
-/// The nodes whose value counts.
+/// The nodes that declare their value of a setting.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
     Brokers,
-    /// The controllers, and any broker that was given the setting in vain.
+    /// The controllers, and any broker on which the setting is set although it has no effect there.
     Controllers,
     All,
-    /// The nodes that were given the setting.
+    /// The nodes on which the setting is set explicitly.
     Given,
 }
 
-/// The value that holds while the nodes differ.
+/// The rule that selects the effective value while the nodes differ.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Safest {
-    /// Each node keeps its own.
+    /// Each node uses its own value.
     Own,
-    /// A negative number means no limit.
+    /// The largest value. A negative number means no limit, so it counts as the largest.
     Largest,
     Smallest,
     /// The items that all lists have.
@@ -93,13 +95,13 @@ impl Safest {
     }
 }
 
-/// The topic key whose default a broker key is.
+/// The topic setting for which the broker setting `name` provides the default.
 fn topic_key(name: &str) -> Option<&'static topic_keys::TopicKey> {
     let mut keys = topic_keys::TOPIC_KEYS.iter();
     keys.find(|key| key.synonyms.first().is_some_and(|it| it.broker == name))
 }
 
-/// An empty text stands for a setting without a value.
+/// This node's own value of a setting, or an empty string if the setting has no value.
 fn own_value(layers: &Layers<'_>, name: &str) -> String {
     let value = match topic_key(name) {
         Some(key) => layers.topic_value(key).0,
@@ -108,7 +110,7 @@ fn own_value(layers: &Layers<'_>, name: &str) -> String {
     value.unwrap_or_default()
 }
 
-/// What a node tells the cluster about the settings that it was started with.
+/// The values that a node declares to the cluster, from the settings that it was started with.
 pub fn declare(config: &NodeConfig) -> Overrides {
     let (layers, roles) = (Layers::of_static(&config.values), config.roles);
     let declared = SETTINGS.iter().filter(|(name, scope, _)| {
@@ -116,13 +118,13 @@ pub fn declare(config: &NodeConfig) -> Overrides {
         match scope {
             Scope::Brokers => roles.is_broker,
             Scope::Controllers => roles.is_controller || is_given,
-            // A3: these are free texts, which a config provider may have supplied.
+            // A3: these values are free text, which may be a secret from a config provider.
             Scope::All => !config.values.is_secret(name),
             Scope::Given => is_given,
         }
     });
     let declared = declared.map(|&(name, ..)| {
-        // The order of a list means nothing.
+        // Sort the items, so that lists compare equal regardless of their order.
         let value = own_value(&layers, name);
         let separator = if name == security_keys::SUPER_USERS.name {
             ";"
@@ -155,12 +157,12 @@ pub fn values<'a>(
         })
 }
 
-/// The nodes that have a say in the retention of some records, as one node sees them.
+/// The nodes whose settings determine the retention of some records, from one node's point of view.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Holders {
     /// `None` stands for all nodes.
     nodes: Option<BTreeSet<BrokerId>>,
-    /// Whether the node itself is one. Its settings then count even before it has declared them.
+    /// Whether this node is one of them. Its settings then count even before it has declared them.
     has_own: bool,
 }
 
@@ -180,7 +182,8 @@ impl Holders {
         }
     }
 
-    /// The nodes with a replica of any partition of a topic. It looks at the partitions only while the nodes differ.
+    /// The nodes with a replica of any partition of a topic. While the nodes agree, this skips the
+    /// partitions and returns all nodes.
     pub fn of_topic(me: BrokerId, image: &MetadataImage, topic: &TopicImage) -> Self {
         if !Self::matter(image) {
             return Self::ALL;
@@ -188,7 +191,7 @@ impl Holders {
         Self::of(me, topic.partitions().flat_map(|(_, it)| &it.replicas))
     }
 
-    /// Whether the nodes differ in a default of topics that deletes.
+    /// Whether the nodes differ in a topic default that deletes data.
     pub fn matter(image: &MetadataImage) -> bool {
         deleting_defaults().any(|(name, _)| {
             let mut values = values(image, name).map(|(_, value)| value);
@@ -197,7 +200,8 @@ impl Holders {
         })
     }
 
-    /// The values that count, other than the node's own.
+    /// The values that the holders have declared for a setting. This does not consult the node's
+    /// local settings.
     pub fn values<'a>(
         &'a self,
         image: &'a MetadataImage,
@@ -217,7 +221,7 @@ impl Holders {
             .unwrap_or(own)
     }
 
-    /// A topic's overrides, with the defaults added that keep the most.
+    /// A topic's overrides, plus the safest value of each default that deletes data.
     pub fn topic_overrides(&self, layers: &Layers<'_>, image: &MetadataImage) -> Overrides {
         let mut overrides = layers.topic.cloned().unwrap_or_default();
         for (name, topic_name) in deleting_defaults() {
@@ -228,7 +232,8 @@ impl Holders {
         overrides
     }
 
-    /// Describes a topic with the values that are in force. Mirrors copy them, so one node's shorter default must not show.
+    /// Describes a topic with its effective values. Mirrors copy these values, so one node's
+    /// shorter default must not appear.
     pub fn topic_entries(
         &self,
         layers: &Layers<'_>,
@@ -259,13 +264,15 @@ impl Holders {
     }
 }
 
-/// The broker settings that delete and are defaults of topics, each with the name of its topic setting.
+/// The broker settings that delete data and are defaults for topics, each with the name of its
+/// topic setting.
 fn deleting_defaults() -> impl Iterator<Item = (&'static str, &'static str)> {
     let deleting = SETTINGS.iter().filter(|(.., it)| *it != Safest::Own);
     deleting.filter_map(|(name, ..)| Some((*name, topic_key(name)?.key.name)))
 }
 
-/// The value that the node with these `layers` has to use for a setting that belongs to no partition.
+/// The value that the node with these `layers` must use for a setting that is not specific to a
+/// partition.
 pub fn value(layers: &Layers<'_>, image: &MetadataImage, name: &str) -> String {
     Holders::ALL.value(layers, image, name)
 }
@@ -309,7 +316,7 @@ pub fn defaults(layers: &Layers<'_>, image: &MetadataImage) -> Overrides {
         .collect()
 }
 
-/// Whether a setting deletes, and `value` keeps something that `other` would delete.
+/// Whether the setting `name` deletes data, and `value` keeps some data that `other` would delete.
 pub fn keeps_more(name: &str, value: &str, other: &str) -> bool {
     let setting = SETTINGS.iter().find(|it| it.0 == name);
     let safest = setting.and_then(|(.., safest)| safest.of([value, other].into_iter()));
@@ -323,7 +330,7 @@ pub struct Difference<'a> {
     pub name: &'static str,
     /// The nodes that have each value. The rarest value comes first.
     pub values: Vec<(&'a str, Vec<BrokerId>)>,
-    /// The value that keeps the most, unless each node uses its own.
+    /// The value that keeps the most data, or `None` if each node uses its own value.
     pub used: Option<String>,
 }
 
@@ -362,7 +369,8 @@ mod tests {
         }
     }
 
-    /// N2. A broker that joined once without the cluster's retention, and held nothing, made every topic keep a week.
+    /// N2. A broker that joins without the cluster's retention setting, and holds no replica, must
+    /// not make every topic keep records for the default of a week.
     #[test]
     fn only_the_holders_of_a_partition_have_a_say_in_its_retention() {
         use ottla_metadata::image::Condition;

@@ -1,13 +1,21 @@
 //! The broker configs that ottla acts on: Kafka 4.4's names, types, defaults and ranges.
 //!
-//! - Sorted by name. Keys of Kafka that ottla does not act on are in [`unused_keys`]; what ottla will act on and does
-//!   not yet stands here as unused, so that nobody relies on it.
-//! - A constant is public only if another crate reads the setting. Those of the private tables are re-exported here.
-//! - Different from Kafka on purpose: `node.id`, `listeners` and `log.dir` have defaults that work
-//!   without a file (loopback only, because nothing authenticates by default); `min.insync.replicas`,
-//!   `default.replication.factor`, `offsets.topic.replication.factor` and `num.network.threads` have none, because they
-//!   are derived; `offsets.topic.segment.bytes` is no smaller than a topic's may be; of assignors there are the broker's own;
-//!   `group.consumer.assignment.interval.ms` is 0, because members should not wait for an assignment that takes no time.
+//! - The table is sorted by name. Kafka's keys that ottla does not act on are in [`unused_keys`]. A
+//!   key that ottla will act on in the future is listed here but marked as unused, so that nobody
+//!   relies on it.
+//! - A constant is public only if another crate reads the setting. The public constants of the
+//!   private tables are re-exported here.
+//!
+//! These settings differ from Kafka on purpose:
+//!
+//! - `node.id`, `listeners` and `log.dir` have defaults that work without a file. The default
+//!   listener is on loopback only, because authentication is off by default.
+//! - `min.insync.replicas`, `default.replication.factor`, `offsets.topic.replication.factor` and
+//!   `num.network.threads` have no defaults, because their values are derived.
+//! - `offsets.topic.segment.bytes` has the same minimum as a topic's segment size.
+//! - Only the broker's built-in assignors are available.
+//! - `group.consumer.assignment.interval.ms` is 0, because members should not wait for an
+//!   assignment that takes no time to compute.
 
 use ottla_metadata::image::{ASSIGNMENTS, Assignments};
 
@@ -32,12 +40,12 @@ pub fn find(name: &str) -> Option<ConfigKey> {
     }
 }
 
-/// As [`find`], for a name given at start, which may have the prefix of a listener.
+/// Like [`find`], for a name that was set at startup, which may have a listener's prefix.
 pub fn find_given(name: &str) -> Option<ConfigKey> {
     find(name).or_else(|| security_keys::find_prefixed(name))
 }
 
-/// Every broker key, used or not, by name.
+/// Every broker key, used or not, sorted by name.
 pub fn all() -> Vec<ConfigKey> {
     let mut keys: Vec<ConfigKey> = BROKER_KEYS.to_vec();
     keys.extend(security_keys::SECURITY_KEYS);

@@ -46,7 +46,8 @@ pub(crate) fn choose_data_dir(
     Ok(warnings)
 }
 
-/// Warns about each volume at a path of Kafka's images that the user's own value of `log.dirs` leaves without records.
+/// Warns about each volume that is mounted at a path of Kafka's images, but gets no records because
+/// of the user's own `log.dirs`.
 pub(crate) fn warnings_about_given_dirs(dirs: &str) -> Vec<String> {
     if !is_inside() {
         return Vec::new();
@@ -74,7 +75,7 @@ fn contents(dir: &str) -> Contents {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Contents::Nothing,
         Err(_) => return Contents::Other,
     };
-    // The copies of a file begin with its name.
+    // Match by prefix, because the names of a file's copies start with the file's name.
     let has = |name: &str| {
         entries
             .iter()

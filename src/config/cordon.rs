@@ -7,14 +7,15 @@ use crate::listener::conflict;
 use crate::typed::Typed;
 use crate::{ConfigError, Layers, broker_keys};
 
-/// The key.
+/// The name of the setting.
 pub const CORDONED_LOG_DIRS: &str = broker_keys::CORDONED_LOG_DIRS.name;
 /// The value that cordons every directory.
 const ALL: &str = "*";
 
 /// Whether the effective value cordons a directory.
 pub fn covers(layers: &Layers<'_>, dir: &Path) -> bool {
-    // Older releases accept an empty default for all brokers, which must not hide the value that a node was started with.
+    // Ignore the cluster-wide default. Older releases accept an empty one, which must not hide the
+    // value that the node was started with.
     let own = Typed(Layers {
         cluster: None,
         ..*layers
@@ -23,7 +24,7 @@ pub fn covers(layers: &Layers<'_>, dir: &Path) -> bool {
     items.iter().any(|item| item == ALL || names(item, dir))
 }
 
-/// Whether a value contains paths, which only their own node can check.
+/// Whether a value contains paths, which only the node that owns them can check.
 pub fn has_paths(value: &str) -> bool {
     list_items(value).iter().any(|item| *item != ALL)
 }
@@ -46,7 +47,8 @@ pub fn check(value: &str, dirs: &[PathBuf]) -> Result<(), ConfigError> {
     Err(conflict(broker_keys::CORDONED_LOG_DIRS, reason))
 }
 
-/// Tools show absolute paths even if `log.dirs` has relative ones, so both forms name a directory.
+/// Whether `item` names `dir`. Tools show absolute paths even if `log.dirs` has relative ones, so
+/// both forms are accepted.
 fn names(item: &str, dir: &Path) -> bool {
     let absolute = |path: &Path| path::absolute(path).unwrap_or_else(|_| path.to_owned());
     absolute(Path::new(item)) == absolute(dir)

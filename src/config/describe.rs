@@ -1,6 +1,7 @@
-//! What `DescribeConfigs` answers for a topic, a broker, a consumer group or a subscription: values with their sources and synonyms.
+//! Builds the `DescribeConfigs` entries of a topic, a broker, a consumer group or a subscription:
+//! values with their sources and synonyms.
 //!
-//! A secret's text never leaves this file.
+//! No entry contains the value of a secret.
 
 use crate::key::{ConfigKey, Effect, Kind};
 use crate::layers::Found;
@@ -9,44 +10,41 @@ use crate::{
     topic, topic_keys,
 };
 
-/// The throttles of moves. Kafka describes them only while they are set, and scripts look for leftover throttles that way.
+/// The rates that throttle replica moves. Kafka describes them only while they are set, and scripts
+/// rely on that to find leftover throttles.
 const THROTTLES: [&str; 3] = crate::move_throttle::RATES;
 /// Kafka describes it as dynamic, although neither Kafka nor ottla lets a running listener change its protocol.
 const PROTOCOL_MAP: &str = broker_keys::LISTENER_SECURITY_PROTOCOL_MAP.name;
 
-/// One value as it is shown.
+/// One setting as `DescribeConfigs` reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigEntry {
-    /// The key.
     pub name: String,
-    /// The text; `None` for null and for secrets.
+    /// The value, or `None` if it is null or a secret.
     pub value: Option<String>,
-    /// Whether it can't change at run time.
+    /// Whether the setting cannot change at run time.
     pub is_read_only: bool,
-    /// Whether it is a secret.
+    /// Whether the value is a secret.
     pub is_sensitive: bool,
-    /// Where the value stands.
+    /// The layer that the value comes from.
     pub source: ConfigSource,
-    /// Every layer's answer, the winner first.
+    /// The value in each layer that has one, starting with the effective value.
     pub synonyms: Vec<Synonym>,
-    /// The type.
     pub kind: Kind,
-    /// What it means.
     pub documentation: &'static str,
 }
 
-/// One layer's answer.
+/// A setting's value in one layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synonym {
-    /// The key under which the layer has it.
+    /// The key under which the layer has the value.
     pub name: String,
-    /// The text; `None` for secrets.
+    /// The value, or `None` if it is a secret.
     pub value: Option<String>,
-    /// The layer.
     pub source: ConfigSource,
 }
 
-/// Every topic config, by name.
+/// Describes every topic config, sorted by name.
 pub fn topic_entries(layers: &Layers<'_>, replication_factor: usize) -> Vec<ConfigEntry> {
     let entry = |entry: &topic_keys::TopicKey| {
         let (mut value, source) = layers.topic_value(entry);
@@ -68,8 +66,10 @@ pub fn topic_entries(layers: &Layers<'_>, replication_factor: usize) -> Vec<Conf
     topic_keys::TOPIC_KEYS.iter().map(entry).collect()
 }
 
-/// Every broker config, by name. Keys that only a file of an older Kafka has come last. `replication_factor` is that of new
-/// topics if none is configured.
+/// Describes every broker config, sorted by name.
+///
+/// Keys outside the tables, such as those from the file of an older Kafka, come last.
+/// `replication_factor` applies to new topics if none is configured.
 pub fn broker_entries(layers: &Layers<'_>, replication_factor: usize) -> Vec<ConfigEntry> {
     let keys = broker_keys::all();
     let known = keys.iter().map(|key| {
@@ -116,7 +116,7 @@ pub fn broker_entries(layers: &Layers<'_>, replication_factor: usize) -> Vec<Con
     known.chain(stores).chain(tolerated).collect()
 }
 
-/// The stores that `kafka-configs` has set for listeners of the broker.
+/// The key store and trust store settings that `kafka-configs` has set for the broker's listeners.
 fn renewed_stores(layers: &Layers<'_>) -> Vec<ConfigEntry> {
     let entry = |(name, text): (&String, &String)| {
         let ((_, key), source) = (tls::store_key(name)?, ConfigSource::Broker);
@@ -147,7 +147,7 @@ fn hidden(mut entry: ConfigEntry) -> ConfigEntry {
     entry
 }
 
-/// Every config of a consumer group, by name.
+/// Describes every config of a consumer group, sorted by name.
 pub fn group_entries(layers: &Layers<'_>, own: Option<&Overrides>) -> Vec<ConfigEntry> {
     let entry = |entry: &group_keys::GroupKey| {
         let own = own.and_then(|own| own.get(entry.key.name));
@@ -167,7 +167,8 @@ pub fn group_entries(layers: &Layers<'_>, own: Option<&Overrides>) -> Vec<Config
     group_keys::GROUP_KEYS.iter().map(entry).collect()
 }
 
-/// Every config of a subscription to clients' metrics, by name. A default is no synonym here, as in Kafka.
+/// Describes every config of a client metrics subscription, sorted by name. As in Kafka, a default
+/// is not listed as a synonym.
 pub fn subscription_entries(own: Option<&Overrides>) -> Vec<ConfigEntry> {
     let entry = |key: &ConfigKey| {
         let Some(text) = own.and_then(|own| own.get(key.name)) else {
@@ -185,7 +186,8 @@ pub fn subscription_entries(own: Option<&Overrides>) -> Vec<ConfigEntry> {
     subscription::keys().iter().map(entry).collect()
 }
 
-/// What takes effect where nothing is configured: tools read these as numbers.
+/// The effective value of a setting whose default is derived. It is reported because tools parse
+/// these settings as numbers.
 fn derived(layers: &Layers<'_>, name: &str, replication_factor: usize) -> Option<String> {
     let given = |key| layers.broker_value(key).0;
     let replication_factor = given(broker_keys::DEFAULT_REPLICATION_FACTOR)
@@ -265,7 +267,7 @@ mod tests {
         assert!(entry.is_sensitive && entry.source == ConfigSource::Static);
     }
 
-    /// A script that looked for leftover throttles found three on every broker.
+    /// Otherwise a script that looks for leftover throttles would find three on every broker.
     #[test]
     fn throttles_are_described_only_while_they_are_set() {
         let fixed = fixed(&[]);

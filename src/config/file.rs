@@ -1,7 +1,7 @@
 //! Configuration files: `server.properties` as Kafka reads it, or TOML with the same key names.
 //!
-//! Text is read as people save it: UTF-8 and UTF-16, with or without a byte-order mark, and the code page of western Windows,
-//! which holds Latin-1, the encoding of Java's properties.
+//! A file may be in UTF-8 or UTF-16, with or without a byte-order mark, or in Windows-1252. That
+//! code page includes Latin-1, the encoding of Java's properties files.
 
 mod librdkafka;
 
@@ -14,9 +14,10 @@ use java_properties::PropertiesIter;
 
 use crate::ConfigError;
 
-/// The largest file that is read: a configuration is pages, not data.
+/// The size limit of a configuration file. Real configurations are only a few pages long.
 const FILE_SIZE_MAX: u64 = 4 << 20;
-/// In a node's file, this stands for the directory of that file. A relative path would start at the working directory.
+/// In a node's file, this placeholder stands for the directory of that file. A relative path would
+/// be resolved against the working directory instead.
 pub const OWN_DIRECTORY: &str = "${config.dir}";
 
 /// The keys and values of the file, in its order.
@@ -103,7 +104,8 @@ fn text(bytes: &[u8]) -> Cow<'_, str> {
         let rest = bytes.get(mark_length..).unwrap_or_default();
         return encoding.decode_without_bom_handling(rest).0;
     }
-    // No text has zeros: every other byte of UTF-16 does, and some editors leave its mark out.
+    // Text contains no zero bytes, except in UTF-16, where every other byte of ASCII text is zero.
+    // That identifies UTF-16 from editors that omit the byte-order mark.
     match bytes {
         [0, _, ..] => return UTF_16BE.decode_without_bom_handling(bytes).0,
         [_, 0, ..] => return UTF_16LE.decode_without_bom_handling(bytes).0,
@@ -132,7 +134,8 @@ fn toml_pairs(path: &Path, text: &str) -> Result<Vec<(String, String)>, ConfigEr
     Ok(pairs)
 }
 
-/// `[log] segment.bytes = 1` is `log.segment.bytes=1`.
+/// Flattens nested tables into dotted keys, so `[log] segment.bytes = 1` becomes
+/// `log.segment.bytes=1`.
 fn flatten(
     path: &Path,
     prefix: &str,

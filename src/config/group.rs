@@ -1,4 +1,4 @@
-//! What the configuration asks of consumer groups.
+//! The broker's settings for consumer groups.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::share::ShareGroupConfig;
 use crate::{Overrides, group_keys};
 
-/// `group.*` and `offsets.*` of the broker, as far as decisions depend on them.
+/// The broker's `group.*` and `offsets.*` settings that the coordinator acts on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupConfig {
     /// `group.min.session.timeout.ms`.
@@ -23,23 +23,28 @@ pub struct GroupConfig {
     pub offsets_retention: Duration,
     /// `offsets.retention.check.interval.ms`.
     pub offsets_retention_check_interval: Duration,
-    /// `offsets.commit.timeout.ms`: how long an answer waits for what it rests on to be committed.
+    /// `offsets.commit.timeout.ms`: how long a response waits for the writes that it depends on to
+    /// be committed.
     pub commit_timeout: Duration,
     /// The new consumer protocol (KIP-848).
     pub consumer: ConsumerGroupConfig,
     /// Share groups (KIP-932).
     pub share: ShareGroupConfig,
-    /// How the topic of the groups is made.
+    /// The settings with which `__consumer_offsets` is created.
     pub topic: CoordinatorTopicConfig,
-    /// What one event may write to the topic, in bytes. A classic group is one record, so this also limits its size.
+    /// The most bytes that one event may write to the topic. A classic group is one record, so this
+    /// also limits its size.
     pub event_bytes_max: usize,
     /// The work that a group may cause without a pause, counted in partitions. It is not a setting: only tests change it.
     pub work_at_once: usize,
 }
 
 impl GroupConfig {
-    /// Sets the limit of an event from the largest batch that the topic stores and its followers fetch. The margin is for records
-    /// that take more than was estimated, and for the conversion of a group, which rewrites it in a larger form.
+    /// Derives the size limit of an event from the largest batch that the topic stores and its
+    /// followers fetch.
+    ///
+    /// The limit leaves a margin for records that are larger than estimated, and for the conversion
+    /// of a group, which rewrites the group in a larger form.
     ///
     /// Earlier releases took the limit from the node's setting alone. The margin shrinks so that their groups still fit.
     pub fn limit_events(&mut self, batch_bytes_max: u32) {
@@ -52,7 +57,8 @@ impl GroupConfig {
 /// The default of [`GroupConfig::work_at_once`]. It takes a few tenths of a millisecond.
 pub(crate) const WORK_AT_ONCE: usize = 1000;
 
-/// How a coordinator's topic is made: `offsets.topic.*`, or `transaction.state.log.*`.
+/// The settings with which a coordinator's topic is created: `offsets.topic.*` or
+/// `transaction.state.log.*`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CoordinatorTopicConfig {
     /// `*.num.partitions`.
@@ -82,22 +88,23 @@ pub struct ConsumerGroupConfig {
     pub regex_refresh_interval: Duration,
     /// `group.consumer.assignment.interval.ms`.
     pub assignment_interval: Duration,
-    /// Whether the operator has set that interval. If not, it follows from the size of each group.
+    /// Whether the operator has set that interval. If not, it is derived from the size of each
+    /// group.
     pub is_assignment_interval_given: bool,
-    /// What a group's own session timeout may be.
+    /// The allowed range of a group's own session timeout.
     pub session_timeout_bounds: RangeInclusive<Duration>,
-    /// What a group's own heartbeat interval may be.
+    /// The allowed range of a group's own heartbeat interval.
     pub heartbeat_interval_bounds: RangeInclusive<Duration>,
-    /// What a group's own assignment interval may be.
+    /// The allowed range of a group's own assignment interval.
     pub assignment_interval_bounds: RangeInclusive<Duration>,
 }
 
-/// What one group keeps to.
+/// The effective timeouts and intervals of one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     /// A member that is silent for this long is fenced.
     pub session_timeout: Duration,
-    /// How often a member is told to show up.
+    /// How often a member is asked to send a heartbeat.
     pub heartbeat_interval: Duration,
     /// The shortest time between two target assignments.
     pub assignment_interval: Duration,
@@ -105,7 +112,7 @@ pub struct Timing {
     pub is_assignment_interval_given: bool,
 }
 
-/// What is set for one group.
+/// The timeouts and intervals that one group's own settings override.
 pub(super) struct GivenTiming {
     pub(super) session_timeout: Option<Duration>,
     pub(super) heartbeat_interval: Option<Duration>,
@@ -124,7 +131,7 @@ impl Timing {
 }
 
 impl ConsumerGroupConfig {
-    /// What a group with these configs of its own keeps to.
+    /// The effective timing of a group whose own settings are `own`.
     pub fn timing(&self, own: Option<&Overrides>) -> Timing {
         let broker = Timing {
             session_timeout: self.session_timeout,
@@ -153,17 +160,17 @@ impl ConsumerGroupConfig {
     }
 }
 
-/// An assignor of the broker.
+/// A server-side assignor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assignor {
-    /// `uniform`: evenly, and sticky.
+    /// `uniform`: spreads the partitions evenly, and is sticky.
     Uniform,
-    /// `range`: neighbouring partitions, the same of each topic.
+    /// `range`: gives each member adjacent partitions, the same ones in each topic.
     Range,
 }
 
 impl Assignor {
-    /// As clients and the configuration call it.
+    /// The name that clients and the configuration use.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -172,7 +179,7 @@ impl Assignor {
     }
 }
 
-/// Which way a group may go between the protocols while it has members.
+/// The directions in which a group may migrate between the protocols while it has members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MigrationPolicy {
     /// Both ways.
@@ -185,11 +192,13 @@ pub enum MigrationPolicy {
     Disabled,
 }
 
-/// More than any transaction needs, and little enough to be held a few times over.
+/// The size limit of an event. It is more than any transaction needs, and small enough to keep a
+/// few copies in memory.
 const EVENT_BYTES_MAX: usize = 16 << 20;
 
 impl CoordinatorTopicConfig {
-    /// What one event of a transaction may have the log take: it is one batch, and must fit a segment.
+    /// The most bytes that one event of a transaction may write. An event is one batch, so it must
+    /// fit into a segment.
     pub fn event_bytes_max(&self) -> usize {
         let segment = usize::try_from(self.segment_bytes).unwrap_or(usize::MAX);
         EVENT_BYTES_MAX.min(segment / 4)

@@ -1,7 +1,7 @@
 //! The configs of a single group: Kafka 4.4's names, types and ranges, for the new consumer protocol (KIP-848) and share groups.
 //!
-//! A group without one has the broker's. The node's bounds hold for every value, also for one that was set while they
-//! were wider.
+//! A group that does not set a config uses the broker's value. The node's bounds apply to every
+//! value, even to one that was set while the bounds were wider.
 
 use crate::declare::{key, keys};
 use crate::group::{ConsumerGroupConfig, Timing};
@@ -11,7 +11,6 @@ use crate::{Overrides, broker_keys, share_keys, suggest};
 /// A group's config and the broker config that gives its default.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupKey {
-    /// The key itself.
     pub key: ConfigKey,
     /// The broker key. It is empty if the key has a default of its own.
     pub broker: &'static str,
@@ -21,7 +20,7 @@ pub struct GroupKey {
 const SHARE_ASSIGNMENT_INTERVAL: &str = "share.assignment.interval.ms";
 
 keys! {
-    /// Every config of a group, by name.
+    /// Every config of a group, sorted by name.
     pub static GROUP_KEYS: &[GroupKey];
 
     pub(crate) CONSUMER_ASSIGNMENT_INTERVAL_MS = key("consumer.assignment.interval.ms", Kind::Int).valid(Valid::AtLeast(0))
@@ -102,13 +101,13 @@ pub enum GroupConfigError {
         /// The name that was probably meant.
         suggestion: Option<String>,
     },
-    /// The key is of a kind of group that ottla lacks.
+    /// The key belongs to a kind of group that ottla does not support.
     #[error("{key} would have no effect: ottla has no streams groups.")]
     NoSuchGroups {
         /// The key.
         key: String,
     },
-    /// The key doesn't take the value.
+    /// The value is not valid for the key.
     #[error(transparent)]
     Value(#[from] ValueError),
     /// The value is beyond the node's bounds.
@@ -126,7 +125,7 @@ pub enum GroupConfigError {
         /// The node's maximum.
         max: u128,
     },
-    /// A member could not show up in time.
+    /// The session timeout does not exceed the heartbeat interval, so members would time out.
     #[error("{} must be greater than {}", CONSUMER_SESSION_TIMEOUT_MS.key.name, CONSUMER_HEARTBEAT_INTERVAL_MS.key.name)]
     Session,
     /// A setting of share groups breaks another rule.
@@ -134,12 +133,12 @@ pub enum GroupConfigError {
     Rule {
         /// The key.
         key: &'static str,
-        /// The rest of the sentence.
+        /// The rule, worded to follow the key in the message.
         rule: &'static str,
     },
 }
 
-/// The canonical form of a group's configs, checked one by one and together.
+/// Validates a group's configs, individually and together, and returns their canonical form.
 ///
 /// # Errors
 /// A name is unknown, a value isn't legal, or two contradict each other.

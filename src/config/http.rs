@@ -6,43 +6,47 @@ use super::security_keys::{self, LISTENER_PREFIX};
 use super::typed::Typed;
 use super::{ConfigError, broker_keys, registry_keys};
 
-/// Where a node serves HTTP unless it is told otherwise.
+/// The default address of the HTTP listener.
 pub const DEFAULT_HTTP: &str = "127.0.0.1:9644";
 
 /// `http.console`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsoleMode {
-    /// With logins, as `Write`. Without, as `Read`, and for the node's own machine only.
+    /// Like `Write` if the cluster has logins. Otherwise like `Read`, and only for the node's own
+    /// machine.
     Auto,
-    /// Nobody changes anything.
+    /// The console is read-only for all users.
     Read,
-    /// Everybody does what the ACLs allow.
+    /// Each user may do whatever the ACLs allow.
     Write,
     Off,
 }
 
-/// Where HTTP is served, and under which names.
+/// The address of an HTTP listener, the host names that it accepts, and its access settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "settings that do not depend on each other"
 )]
 pub struct HttpConfig {
-    /// Empty for every address.
+    /// The host to bind to. Empty means all addresses.
     pub host: String,
     pub port: u16,
-    /// Whether the address was configured. Only then a failed bind stops the start.
+    /// Whether the address was set explicitly. Only then does a failure to bind stop the node's
+    /// startup.
     pub is_required: bool,
     /// `http.allowed.hosts`.
     pub allowed_hosts: Vec<String>,
     /// The address began with `https://`.
     pub has_tls: bool,
-    /// Whether probes are answered without a login.
+    /// Whether health probes are answered without a login.
     pub is_health_anonymous: bool,
-    /// The same for metrics.
+    /// Whether metrics are served without a login.
     pub are_metrics_anonymous: bool,
     pub console: ConsoleMode,
-    /// Whether a client certificate signs in to the console. The setting for all listeners is not enough: those with SASL ignore it.
+    /// Whether a client certificate signs a user in to the console. This needs the HTTP listener's
+    /// own `ssl.client.auth`. The setting for all listeners is not enough, because listeners with
+    /// SASL ignore it.
     pub console_takes_certificates: bool,
     /// Whether this is `schema.registry.listener`.
     pub serves_only_registry: bool,

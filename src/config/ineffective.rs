@@ -4,7 +4,8 @@
 
 use crate::{Origin, StaticConfig, broker_keys, topic_keys};
 
-/// Settings that say the same thing, beside the defaults of topics. The first one of a pair wins.
+/// Pairs of equivalent settings, in addition to the synonyms of topic defaults. The first setting
+/// of a pair takes precedence.
 const SYNONYMS: [[&str; 2]; 4] = [
     [broker_keys::NODE_ID.name, broker_keys::BROKER_ID.name],
     [broker_keys::LOG_DIRS.name, broker_keys::LOG_DIR.name],
@@ -30,7 +31,7 @@ pub struct Ineffective {
     pub name: String,
     /// Where it was given.
     pub origin: Origin,
-    /// A sentence that names it and gives the reason.
+    /// A sentence that names the setting or variable, and says why it has no effect.
     pub message: String,
     /// What the operator should do. It is `None` if the operator expects this, as when a flag overrides the file.
     pub cure: Option<String>,
@@ -46,7 +47,7 @@ impl Ineffective {
         }
     }
 
-    /// Another value of the same key has replaced the one from `origin`.
+    /// An entry for a value from `origin` that a later value from `winner` has replaced.
     pub(crate) fn replaced(key: &str, origin: &Origin, winner: &Origin) -> Self {
         if origin == winner && matches!(origin, Origin::File(_)) {
             let message = format!(

@@ -29,7 +29,8 @@ impl Module {
         self.class.rsplit('.').next().unwrap_or_default()
     }
 
-    /// ottla does what Kafka's own modules do. Any other would check passwords somewhere else.
+    /// Whether ottla implements this module. It implements only Kafka's own modules, because any
+    /// other would check passwords somewhere else.
     fn has_equivalent(&self) -> bool {
         let own = self.class.strip_prefix("org.apache.kafka.common.security.");
         let modules = [
@@ -52,7 +53,7 @@ impl Module {
     }
 }
 
-/// The options of a line, which has one module.
+/// Parses a `sasl.jaas.config` line, which must have exactly one module, and returns its options.
 pub(super) fn options(line: &str) -> Result<Options, ConfigError> {
     let modules = syntax::line(line).unwrap_or_default();
     match <[Module; 1]>::try_from(modules) {
@@ -119,7 +120,7 @@ impl File {
         let Some(modules) = found.find(|modules| !modules.is_empty()) else {
             return Ok(None);
         };
-        // Kerberos belongs to GSSAPI, which no listener offers.
+        // The Kerberos module is ignored, because it belongs to GSSAPI, which no listener offers.
         let mut foreign = modules.iter().filter(|one| !one.has_equivalent());
         if let Some(module) = foreign.find(|one| one.kind() != "Krb5LoginModule") {
             return Err(module.refusal(&place));

@@ -1,7 +1,7 @@
-//! What is known of one configuration key: name, type, default, legal values, meaning.
+//! The definition of one configuration key: its name, type, default, legal values and description.
 //!
-//! - A value is kept as text in its canonical form: what [`ConfigKey::normalise`] returned. Text
-//!   that came through it parses, lies in the legal range and reads the same on every node.
+//! - A value is stored as text in the canonical form that [`ConfigKey::normalise`] returns. Such
+//!   text always parses, is in the legal range, and means the same on every node.
 //! - Names, types, defaults and ranges are Kafka's (4.4.0) unless the key's table says otherwise.
 
 use crate::units;
@@ -81,13 +81,14 @@ pub enum Valid {
     OneOfAnyCase(&'static [&'static str]),
     /// A list of these words, none twice.
     ListOf(&'static [&'static str]),
-    /// The same, with at least one of them.
+    /// Like `ListOf`, but with at least one word.
     SomeOf(&'static [&'static str]),
     /// `*`, or a list of `partition:broker`.
     ThrottledReplicas,
     /// Text that is not empty.
     NonEmpty,
-    /// The default and nothing else: what it stands for decides where data lies, and ottla can't do it.
+    /// Only the default. Any other value would decide where data is stored, in a way that ottla
+    /// does not support.
     OnlyDefault,
 }
 
@@ -124,7 +125,7 @@ pub struct ConfigKey {
     pub update: Update,
     /// Whether ottla acts on it.
     pub effect: Effect,
-    /// One or two sentences for people.
+    /// A description for users, in one or two sentences.
     pub doc: &'static str,
 }
 
@@ -148,13 +149,13 @@ pub enum ValueError {
         key: String,
         /// The value.
         value: String,
-        /// What would be legal.
+        /// The rule that the value breaks.
         rule: String,
     },
 }
 
 impl ConfigKey {
-    /// The canonical text of `value`.
+    /// Validates `value`, and returns its canonical text.
     ///
     /// # Errors
     /// The text isn't of the key's type, or its value isn't legal.
@@ -278,7 +279,7 @@ impl ConfigKey {
                      [partitionId]:[brokerId],[partitionId]:[brokerId],..."
                         .to_owned()
                 }
-                // Kafka accepts a repeated word and forgets the repetition.
+                // Kafka accepts a repeated word and drops the duplicate.
                 Valid::ListOf(_) | Valid::SomeOf(_) if kept.contains(item) => continue,
                 _ => {
                     kept.push(item);

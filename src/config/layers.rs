@@ -1,22 +1,27 @@
 //! The layers that a value can come from, and which of them wins.
 //!
-//! From the top: the topic's override, the broker's dynamic value, the cluster's dynamic default,
-//! the value given at start, the default. A topic key is asked in every layer below the topic's
-//! under the names of its broker synonyms, in their order.
+//! In order of precedence, the layers are the topic's override, the broker's dynamic value, the
+//! cluster's dynamic default, the static value from startup, and the built-in default. In each
+//! layer below the topic's, a topic key is looked up under the names of its broker synonyms, in
+//! order.
 //!
-//! What was given at start is a node's own. A value that the controller and a partition's leader must agree on is not asked
-//! there: the controller makes the one that it was given the cluster's when the cluster begins.
+//! Static values can differ between nodes. A setting on which the controller and a partition's
+//! leader must agree is therefore not read from the static layer. Instead, the controller makes its
+//! own static value the cluster's default when the cluster is created.
 
 use crate::key::ConfigKey;
 use crate::topic_keys::TopicKey;
 use crate::{StaticConfig, broker_keys};
 pub use ottla_metadata::Overrides;
 
-/// The minimum of in-sync replicas. The leader commits nothing below it, and the controller takes replicas that left
-/// the set above it for complete: with two minimums records are committed that the next leader lacks (KIP-966).
+/// The name of the setting for the minimum size of the ISR.
+///
+/// The leader commits nothing while the ISR is below the minimum, and the controller relies on that
+/// to decide which former ISR members have all committed records (KIP-966). If the two used
+/// different minimums, the leader could commit records that the next leader lacks.
 pub const MIN_INSYNC_REPLICAS: &str = broker_keys::MIN_INSYNC_REPLICAS.name;
 
-/// Where a value stands, with the number that `DescribeConfigs` gives it.
+/// The layer that a value comes from. `DescribeConfigs` reports it as a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigSource {
     /// An override of the topic.
@@ -27,13 +32,13 @@ pub enum ConfigSource {
     Cluster,
     /// Given at the node's start.
     Static,
-    /// Nobody gave one.
+    /// The built-in default.
     Default,
     /// Set for a logger of this broker.
     Logger,
     /// An override of the consumer group.
     Group,
-    /// Set for the subscription to clients' metrics.
+    /// Set for a client metrics subscription.
     ClientMetrics,
 }
 
@@ -53,20 +58,19 @@ impl ConfigSource {
     }
 }
 
-/// One layer's answer: the name it knows the value by, and the text it keeps.
+/// A setting's value in one layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// The key under which the layer has it.
+    /// The key under which the layer has the value.
     pub name: String,
-    /// The text, in that key's unit.
+    /// The value, in that key's unit.
     pub text: String,
-    /// The layer.
     pub source: ConfigSource,
 }
 
 impl Found {
-    /// Whether the value may take effect. An earlier build may have stored one that is refused today because it deletes
-    /// everything; what was given at start has been checked.
+    /// Whether the value may take effect. An earlier release may have stored a dynamic value that
+    /// is now rejected because it deletes everything. Static values were validated at startup.
     fn is_legal(&self) -> bool {
         let is_stored = matches!(self.source, ConfigSource::Broker | ConfigSource::Cluster);
         let is_refused = || {
@@ -80,18 +84,18 @@ impl Found {
 /// The layers as one node sees them.
 #[derive(Clone, Copy, Debug)]
 pub struct Layers<'a> {
-    /// Overrides of the topic asked about, if it has any.
+    /// The overrides of the topic in question, if it has any.
     pub topic: Option<&'a Overrides>,
     /// Dynamic values of this broker.
     pub broker: Option<&'a Overrides>,
     /// Dynamic defaults of all brokers.
     pub cluster: Option<&'a Overrides>,
-    /// What was given at start.
+    /// The static values from startup.
     pub fixed: &'a StaticConfig,
 }
 
 impl<'a> Layers<'a> {
-    /// Only what was given at start.
+    /// Layers with only the static values.
     pub const fn of_static(fixed: &'a StaticConfig) -> Self {
         Self {
             topic: None,
@@ -101,8 +105,8 @@ impl<'a> Layers<'a> {
         }
     }
 
-    /// Every answer for a topic key, the winner first. Texts below the topic's layer are in the
-    /// unit of the broker key they stand under.
+    /// A topic key's values in all layers, in order of precedence. Below the topic's layer, each
+    /// value is in the unit of its broker key.
     pub fn topic_answers(&self, key: &TopicKey) -> Vec<Found> {
         let own = self
             .topic
@@ -111,7 +115,7 @@ impl<'a> Layers<'a> {
         own.into_iter().chain(self.below_topic(names)).collect()
     }
 
-    /// Every answer for a broker key, the winner first.
+    /// A broker key's values in all layers, in order of precedence.
     pub fn broker_answers(&self, key: &ConfigKey) -> Vec<Found> {
         self.below_topic(std::iter::once(key.name))
     }
@@ -146,7 +150,8 @@ impl<'a> Layers<'a> {
 
     fn below_topic(&self, names: impl Iterator<Item = &'static str> + Clone) -> Vec<Found> {
         let mut answers = Vec::new();
-        // An earlier release stored values of keys that are read at a start only.
+        // Skip the dynamic layers for keys that are read only at startup, because an earlier
+        // release may have stored values for them.
         let dynamic = names.clone().filter(|name| {
             broker_keys::find(name).is_some_and(|key| key.is_dynamic() || key.is_stored_only())
         });
@@ -256,7 +261,8 @@ mod tests {
         );
     }
 
-    /// A release took log.retention.ms=0 for all brokers, and deleted every sealed segment.
+    /// An earlier release may have stored `log.retention.ms=0` for all brokers. That value would
+    /// delete every sealed segment.
     #[test]
     fn a_stored_value_that_is_refused_today_opens_and_has_no_effect() {
         let key = topic_keys::find("retention.ms").unwrap();
@@ -274,8 +280,8 @@ mod tests {
         assert_eq!(found, (Some("5".to_owned()), ConfigSource::Cluster));
     }
 
-    /// A leader that was restarted with a lower minimum committed alone, while the controller, still with the higher one,
-    /// took those that had left the set for complete.
+    /// A leader that restarts with a lower minimum must not commit alone. The controller would
+    /// still use the higher minimum, and assume that former ISR members have all committed records.
     #[test]
     fn the_minimum_of_in_sync_replicas_is_the_clusters_and_no_nodes() {
         let key = topic_keys::find(MIN_INSYNC_REPLICAS).unwrap();

@@ -1,15 +1,15 @@
 //! The configuration of a node and of topics.
 //!
-//! - Every value has one origin: flag, then environment, then file, then what a container's image sets, then default;
-//!   the first that names a key wins, and the origin is kept for `DescribeConfigs` and for error messages.
-//! - A component gets its own small struct ([`NetworkConfig`], [`StorageConfig`], ...), checked
-//!   once in [`NodeConfig::load`]; nothing behind it parses text.
-//! - Each setting is declared once, in the table of a `*_keys` module. The code reads it through the constant of that row, so a
-//!   mistyped name does not compile.
-//! - A key that Kafka knows and ottla does not use is kept and reported; any other unknown key is
-//!   refused, because a typo in a durability setting must not pass.
-//! - Values that change at run time are in the metadata image; [`TopicConfig::resolve`] puts the
-//!   layers together.
+//! - Every value has one origin. The order of precedence is flag, environment, file, container
+//!   image, default. The origin is kept for `DescribeConfigs` and for error messages.
+//! - Each component gets its own small struct ([`NetworkConfig`], [`StorageConfig`], ...), which
+//!   [`NodeConfig::load`] validates once. The components parse no text.
+//! - Each setting is declared once, in the table of a `*_keys` module. The code reads it through
+//!   the constant of that row, so a mistyped name does not compile.
+//! - A key that Kafka knows and ottla does not use is kept and reported. Any other unknown key is
+//!   refused, because a typo in a durability setting must not go unnoticed.
+//! - Values that change at run time are in the metadata image. [`TopicConfig::resolve`] combines
+//!   the layers.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 

@@ -53,15 +53,14 @@ impl SecurityProtocol {
 pub struct Listener {
     /// The listener's name, upper case.
     pub name: String,
-    /// The host or address; empty is every address.
+    /// The host or address. Empty means all addresses.
     pub host: String,
     /// The port; 0 lets the system choose.
     pub port: u16,
-    /// How bytes travel.
     pub protocol: SecurityProtocol,
 }
 
-/// An address that others are told to connect to.
+/// An address that the node advertises to clients and other brokers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
     /// The listener's name.
@@ -72,10 +71,10 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// A first member of the quorum.
+/// An initial member of the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// The node's id; `None` is that of whoever answers there.
+    /// The node's id. `None` accepts the id of whichever node answers at this address.
     pub id: Option<BrokerId>,
     /// Its host or address.
     pub host: String,
@@ -84,7 +83,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// `host:port`, as it stands in the membership.
+    /// The address as `host:port`, in the form that the quorum's membership stores.
     pub fn address(&self) -> String {
         format!("{}:{}", Bracketed(&self.host), self.port)
     }
@@ -100,7 +99,7 @@ impl fmt::Display for Peer {
 }
 
 impl Listener {
-    /// Whether it listens at every address, which can't be advertised.
+    /// Whether the listener binds to all addresses. Such a host cannot be advertised.
     pub fn is_wildcard(&self) -> bool {
         is_wildcard(&self.host)
     }
@@ -112,7 +111,7 @@ impl fmt::Display for Listener {
     }
 }
 
-/// An IPv6 address in brackets, as it stands before a port.
+/// Displays a host for use before a port, which puts an IPv6 address in brackets.
 pub struct Bracketed<'a>(pub &'a str);
 
 impl fmt::Display for Bracketed<'_> {
@@ -129,7 +128,7 @@ fn is_wildcard(host: &str) -> bool {
     matches!(host, "" | "0.0.0.0" | "::")
 }
 
-/// The listeners of `listeners`, their protocols taken from `protocol_map`.
+/// Parses a list of listeners, and looks up their protocols in `protocol_map`.
 pub(super) fn parse_listeners(
     key: &ConfigKey,
     value: &str,
@@ -158,7 +157,8 @@ pub(super) fn parse_listeners(
     Ok(listeners)
 }
 
-/// What the map says of a listener; without an entry, the protocol that it is called like.
+/// A listener's protocol according to the map. Without an entry, the listener's name must be the
+/// name of a protocol.
 pub(super) fn protocol_of(name: &str, protocol_map: &str) -> Result<SecurityProtocol, ConfigError> {
     let mapped = list_items(protocol_map)
         .into_iter()
@@ -203,7 +203,7 @@ pub(super) fn parse_peers(value: &str) -> Result<Vec<Peer>, ConfigError> {
     Ok(peers)
 }
 
-/// `host:port,...`: peers that say themselves who they are.
+/// Parses `host:port,...`. These peers have no ids, and report their own when they are contacted.
 pub(super) fn parse_servers(key: &ConfigKey, value: &str) -> Result<Vec<Peer>, ConfigError> {
     let mut peers: Vec<Peer> = Vec::new();
     for item in list_items(value) {
@@ -233,18 +233,19 @@ pub(super) fn host_port(address: &str) -> Option<(String, u16)> {
     Some((host.to_owned(), port.parse().ok()?))
 }
 
-/// The advertised listeners, each at every address of the machine: so Kafka's images listen where nothing else is said.
+/// Derives listeners from the advertised ones, each bound to all addresses. Kafka's images do the
+/// same when `listeners` is not set.
 pub(super) fn everywhere(advertised: &str) -> String {
     let listener = |item: &str| match (item.split_once("://"), item.rsplit_once(':')) {
         (Some((name, _)), Some((_, port))) => format!("{name}://:{port}"),
-        // Not an address: whoever reads it says so.
+        // Keep a malformed item, so that the parser of the listeners reports it.
         _ => item.to_owned(),
     };
     let listeners: Vec<String> = list_items(advertised).into_iter().map(listener).collect();
     listeners.join(",")
 }
 
-/// Whether only this machine reaches what is advertised.
+/// Whether all advertised addresses are on loopback.
 pub(super) fn is_local(advertised: &str) -> bool {
     let is_local = |item: &str| {
         let address = item.split_once("://").map_or(item, |(_, address)| address);

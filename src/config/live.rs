@@ -1,7 +1,9 @@
 //! The settings of a node that change while it runs, apart from those of topics.
 //!
-//! They are read again, through all layers, whenever a dynamic config of this broker or of all brokers has changed. A broker
-//! key that stands neither here nor among the synonyms of topic keys takes effect at a start only: it is read-only.
+//! These settings are resolved again, through all layers, whenever a dynamic config of this broker
+//! or of all brokers changes. A few other dynamic keys are read where they are used. Any remaining
+//! broker key that is not the synonym of a topic key is read-only, and takes effect only at
+//! startup.
 
 use std::time::Duration;
 
@@ -15,32 +17,35 @@ use crate::{ConfigError, Layers, LiveRemoteConfig, broker_keys, security_keys};
 /// The key that says how long a deleted topic is kept.
 pub const DELETED_TOPIC_RETENTION: &str = broker_keys::DELETE_TOPIC_RETENTION_MS.name;
 
-/// What the running node reads anew.
+/// The current values of the settings that can change at run time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiveConfig {
     /// The most connections of a listener at once.
     pub connections_max: u32,
     /// The most connections at once from one address.
     pub connections_per_ip_max: u32,
-    /// Hosts with another limit than that; `None` if the setting can't be read.
+    /// Per-host overrides of `connections_per_ip_max`, or `None` if the setting is malformed.
     pub connections_by_host: Option<Vec<(String, u32)>>,
-    /// The most new connections of a listener a second.
+    /// The most new connections per second on each listener.
     pub connection_rate: Option<u32>,
     /// How logs are compacted; `None` if they are not.
     pub cleaner: Option<CleanerConfig>,
-    /// Whether somebody chose the cleaner's memory: the default is cut to what the machine has.
+    /// Whether the cleaner's memory was set explicitly. The default is reduced to fit the machine's
+    /// memory.
     pub is_cleaner_memory_given: bool,
-    /// How many bytes a second go to followers that are not in sync; `None`: as many as can.
+    /// The limit on the bytes per second that are sent to followers that are not in sync. `None`
+    /// means no limit.
     pub leader_rate: Option<u64>,
-    /// The same for what is fetched for such replicas here.
+    /// The same limit for the bytes that this broker fetches for its replicas that are not in sync.
     pub follower_rate: Option<u64>,
-    /// The same for what is copied from one log directory of this broker to another.
+    /// The same limit for the bytes that are copied between this broker's log directories.
     pub directory_rate: Option<u64>,
     /// `balance.enable`: the controller moves replicas by itself.
     pub is_balanced: bool,
-    /// The shortest time between two target assignments of a consumer group (KIP-848) without one of its own.
+    /// The shortest time between two target assignments of a consumer group (KIP-848), unless the
+    /// group has its own setting.
     pub assignment_interval: Duration,
-    /// Whether the operator has set that time. If not, it follows from the size of each group.
+    /// Whether the operator has set that time. If not, it is derived from the size of each group.
     pub is_assignment_interval_given: bool,
     /// Requests that take this long are logged.
     pub slow_request_ms: u64,
@@ -54,7 +59,8 @@ pub struct LiveConfig {
     pub kept_topics_free_percent: u64,
     /// Transfers to and from the object store.
     pub remote: LiveRemoteConfig,
-    /// The memory for the state of all clients; `None` if it follows from the node's memory.
+    /// The memory limit for the state of all clients, or `None` to derive it from the node's
+    /// memory.
     pub client_state_bytes_max: Option<u64>,
 }
 
@@ -99,10 +105,10 @@ impl LiveConfig {
         }
     }
 
-    /// The same, unless two of them contradict each other.
+    /// Returns the settings unchanged, if they are well-formed and consistent.
     ///
     /// # Errors
-    /// Names the key to change.
+    /// The error names the key to change.
     pub fn check(self) -> Result<Self, ConfigError> {
         if self.connections_by_host.is_none() {
             return Err(conflict(
@@ -110,7 +116,7 @@ impl LiveConfig {
                 "must be a list of host:count".to_owned(),
             ));
         }
-        // A round that can't hold the keys of anything never ends its work.
+        // With too little memory for keys, a round of the cleaner could never make progress.
         let bytes_per_thread = self
             .cleaner
             .as_ref()
@@ -133,7 +139,7 @@ fn host_count(item: &str) -> Option<(String, u32)> {
     ))
 }
 
-/// Bytes a second; the largest number is no limit.
+/// Reads a rate in bytes per second. The largest number means no limit, and is returned as `None`.
 pub(super) fn rate(typed: &Typed<'_>, key: &ConfigKey) -> Option<u64> {
     let rate: Option<u64> = typed.number(key);
     rate.filter(|rate| *rate < i64::MAX.unsigned_abs())
@@ -160,7 +166,8 @@ fn cleaner(typed: &Typed<'_>) -> Option<CleanerConfig> {
     })
 }
 
-/// The whole part of a number that is not negative; `None` if it is larger than any that means something.
+/// Rounds to the nearest integer. Returns `None` if the number is negative or too large to be
+/// meaningful.
 fn whole(number: f64) -> Option<u64> {
     #[expect(
         clippy::cast_possible_truncation,
@@ -251,7 +258,7 @@ mod tests {
         }
     }
 
-    /// Somebody lowered max.connections.per.ip of a running broker: it was accepted, shown, and never applied.
+    /// A dynamic key that nothing reads again would be accepted and shown, but never applied.
     #[test]
     fn every_key_that_may_change_is_read_again() {
         let topics = topic_keys::TOPIC_KEYS.iter();
@@ -270,7 +277,7 @@ mod tests {
                 || key.name == crate::registry::ENABLE
                 // The HTTP listener reads it for each request.
                 || key.name == crate::http_produce::KEY
-                // The controller looks at it with every decision.
+                // The controller reads these for each decision.
                 || [ASSIGNMENTS, "balance.enable", crate::agreement::SIDELINE_ENABLE].contains(&key.name);
             assert!(
                 !is_dynamic || is_read_again,

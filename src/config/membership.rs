@@ -40,7 +40,7 @@ impl fmt::Display for Roles {
 pub struct MembershipConfig {
     /// The quorum listeners of a running cluster. A node that has them never creates a cluster.
     pub join: Vec<Peer>,
-    /// Whether the node joins without an id, and is to be given one.
+    /// Whether the node joins without an id, so that the cluster must assign one.
     pub needs_id: bool,
     /// The address of the quorum listener, if `controller.quorum.listen` gives it.
     pub listen: Option<(String, u16)>,
@@ -48,20 +48,23 @@ pub struct MembershipConfig {
     pub advertised: Option<Peer>,
     /// How long a voter may be silent before it is replaced.
     pub replace_after: Duration,
-    /// Why the node has both roles although `process.roles` names one. Earlier releases ran such settings that way.
+    /// The reason why the node has both roles although `process.roles` names only one. Earlier
+    /// releases ran such configurations with both roles.
     pub roles_overruled: Option<&'static str>,
 }
 
-/// What `listeners` and `advertised.listeners` say about a node's roles and its quorum listener.
+/// The facts from `listeners` and `advertised.listeners` that determine a node's roles and its
+/// quorum listener.
 pub(super) struct Listening<'a> {
-    /// Whether a client listener was given, other than by default.
+    /// Whether a client listener was set explicitly.
     pub(super) has_clients: bool,
     pub(super) has_quorum: bool,
     pub(super) advertised: Option<&'a Listener>,
 }
 
 impl MembershipConfig {
-    /// Also returns the node's roles, and its `--peers` unless it joins.
+    /// Resolves the membership settings. Also returns the node's roles, and its `--peers` unless it
+    /// joins.
     pub(super) fn resolve(
         typed: &Typed<'_>,
         id: BrokerId,
@@ -71,7 +74,7 @@ impl MembershipConfig {
         let servers_in = |key| parse_servers(key, &text(key));
         let voters = parse_peers(&text(broker_keys::CONTROLLER_QUORUM_VOTERS))?;
         let servers = servers_in(broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS)?;
-        // Voters have ids, so they say more than servers do.
+        // Prefer the voters to the bootstrap servers, because voters have ids.
         let mut peers = if voters.is_empty() { servers } else { voters };
         let mut join = servers_in(broker_keys::CONTROLLER_QUORUM_JOIN)?;
         if !join.is_empty() && !peers.is_empty() {
@@ -173,7 +176,7 @@ fn check_peers(peers: &[Peer], id: BrokerId, has_listener: bool) -> Result<(), C
         );
         return Err(conflict(broker_keys::CONTROLLER_QUORUM_VOTERS, reason));
     }
-    // An address without an id does not say whose it is, so it does not say where to listen either.
+    // Without ids, the node cannot tell which address is its own, so it needs an explicit listener.
     if peers.iter().any(|peer| peer.id.is_none()) && !has_listener {
         let reason = format!(
             "this node may be a controller, but has no listener for the quorum: add CONTROLLER://:PORT to listeners and set \

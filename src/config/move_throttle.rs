@@ -6,7 +6,8 @@ use crate::{broker_keys, topic_keys};
 pub const MARKER: &str = "ottla.move.throttle";
 /// The throttles that the request sets for the same resource last only until their moves are over.
 pub const BEGIN: &str = "begin";
-/// For the cluster, removes the throttles of finished moves at once. For one broker, removes that of its moves between directories.
+/// For the cluster, removes the throttles of finished moves at once. For one broker, removes the
+/// throttle of its moves between directories.
 pub const END: &str = "end";
 
 /// A broker's rate for moves between its directories.

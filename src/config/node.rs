@@ -26,16 +26,15 @@ use crate::{
 /// The name of the quorum's listener, unless `controller.listener.names` gives another.
 const QUORUM_LISTENER: &str = "CONTROLLER";
 
-/// Everything a node is told at start.
+/// A node's complete configuration at startup.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// This node.
     pub node_id: BrokerId,
-    /// Its failure domain.
+    /// The node's failure domain.
     pub rack: Option<String>,
     /// The client listeners.
     pub listeners: Vec<Listener>,
-    /// What was given to advertise; see [`NodeConfig::advertised_endpoints`].
+    /// The configured `advertised.listeners`. See [`NodeConfig::advertised_endpoints`].
     pub advertised: Vec<Listener>,
     /// The listener over which brokers replicate; empty on a node that is not a broker.
     pub inter_broker_listener: String,
@@ -45,15 +44,16 @@ pub struct NodeConfig {
     pub http: Option<HttpConfig>,
     /// The schema registry.
     pub registry: RegistryConfig,
-    /// The first members of the quorum; empty for a node that is alone or joins.
+    /// The initial members of the quorum. Empty for a node that runs alone or joins a cluster.
     pub peers: Vec<Peer>,
-    /// Whether it is a broker, a controller or both.
+    /// Whether the node is a broker, a controller or both.
     pub roles: Roles,
-    /// How it joins a cluster.
+    /// How the node joins a cluster.
     pub membership: MembershipConfig,
     /// The directory of the quorum's log.
     pub metadata_dir: PathBuf,
-    /// How often changed metadata is written to a snapshot; zero: by the number of entries only.
+    /// How often changed metadata are written to a snapshot. With zero, only the number of entries
+    /// triggers a snapshot.
     pub snapshot_interval: Duration,
     /// Connections and requests.
     pub network: NetworkConfig,
@@ -61,21 +61,19 @@ pub struct NodeConfig {
     pub storage: StorageConfig,
     /// The object store for tiered topics and backups.
     pub remote: RemoteConfig,
-    /// Replication.
     pub replica: ReplicaConfig,
-    /// Answers to clients.
+    /// The handling of clients' requests.
     pub broker: BrokerConfig,
-    /// Sessions of brokers.
+    /// Broker sessions and leader balancing.
     pub controller: ControllerConfig,
     /// Consumer groups.
     pub group: GroupConfig,
-    /// Transactions.
     pub transaction: TransactionConfig,
     /// TLS, logins and access rules.
     pub security: SecurityConfig,
-    /// For how long unused quota is saved up.
+    /// How long unused quota accumulates.
     pub quota: QuotaWindows,
-    /// What may change later, as it is at the start.
+    /// Initial values of the settings that can change at run time.
     pub live: LiveConfig,
     /// Every value as it was given, for `DescribeConfigs` and topic defaults.
     pub values: StaticConfig,
@@ -86,7 +84,7 @@ pub struct NodeConfig {
 pub struct NetworkConfig {
     /// The largest request frame, in bytes.
     pub request_size_max: u32,
-    /// A connection without a request for this long is closed; `None` never.
+    /// A connection without a request for this long is closed. `None` means no timeout.
     pub idle_max: Option<Duration>,
     /// The kernel's queue of connections not yet accepted.
     pub listen_backlog: u32,
@@ -96,39 +94,39 @@ pub struct NetworkConfig {
     pub receive_buffer_size: Option<u32>,
     /// The most request bytes in flight in the node; `None` derives it from memory.
     pub bytes_in_flight_max: Option<u64>,
-    /// Data-plane cores; `None` is one per CPU.
+    /// The number of data cores. `None` means one per CPU.
     pub cores: Option<u32>,
 }
 
-/// For how long unused quota is saved up.
+/// How long unused quota accumulates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuotaWindows {
-    /// What a new client may use at once.
+    /// A new client may use the quota of this much time in one burst.
     pub first: Duration,
-    /// Of byte rates and request time.
+    /// The accumulation time for byte rates and request time.
     pub saved: Duration,
-    /// Of controller mutations.
+    /// The accumulation time for controller mutations.
     pub mutations: Duration,
 }
 
-/// Directories and what is done to them in the background.
+/// The data directories, and the settings for background work on them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageConfig {
     /// The data directories, at least one, none twice.
     pub dirs: Vec<PathBuf>,
     /// How often retention runs.
     pub retention_check_interval: Duration,
-    /// A call unfinished for this long gives the directory's leaderships away.
+    /// When a disk operation is pending for this long, leaderships move away from its directory.
     pub stall: Duration,
-    /// A call unfinished for this long takes the directory offline.
+    /// When a disk operation is pending for this long, its directory goes offline.
     pub failure_timeout: Duration,
     /// A partition with this many unsynced bytes is synced in the background.
     pub dirty_bytes_max: u64,
     /// A partition that has had unsynced bytes for this long is synced in the background.
     pub dirty_max: Duration,
-    /// Partitions of a directory recovered at once.
+    /// How many partitions of a directory are recovered concurrently.
     pub recovery_threads: u32,
-    /// How often idle producers are looked for.
+    /// How often the broker looks for expired producer ids.
     pub producer_id_expiration_check_interval: Duration,
 }
 
@@ -137,64 +135,64 @@ pub struct StorageConfig {
 pub struct ReplicaConfig {
     /// A follower that hasn't caught up for this long leaves the ISR.
     pub lag_max: Duration,
-    /// What a follower asks for per partition, in bytes.
+    /// The most bytes that a follower requests per partition.
     pub fetch_size_max: u32,
-    /// What a follower asks for per response, in bytes.
+    /// The most bytes that a follower requests per response.
     pub fetch_response_size_max: u32,
-    /// What a follower's fetch waits for, in bytes.
+    /// The number of bytes that a follower's fetch waits for.
     pub fetch_size_min: u32,
     /// How long a follower's fetch waits.
     pub fetch_wait_max: Duration,
-    /// Threads that fetch for followers.
+    /// The number of fetcher threads.
     pub fetcher_count: usize,
     /// How long a broker waits for another node's answer.
     pub request_timeout: Duration,
 }
 
-/// The class of Kafka's that `replica.selector.class` may name.
+/// The only Kafka class that ottla supports in `replica.selector.class`.
 const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// How clients are answered.
+/// The settings for handling clients' requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerConfig {
     /// Whether asking for a missing topic's metadata creates it.
     pub auto_create_topics: bool,
     /// Whether topics can be deleted.
     pub delete_topics: bool,
-    /// The most one fetch response carries, in bytes.
+    /// The size limit of a fetch response, in bytes.
     pub fetch_size_max: u32,
-    /// Incremental fetch sessions kept.
+    /// The most incremental fetch sessions that the broker keeps.
     pub fetch_sessions_max: u32,
-    /// The most that a client pushes of its metrics at once, in bytes.
+    /// The size limit of one push of a client's metrics, in bytes.
     pub telemetry_size_max: u32,
-    /// Whether consumers are sent to a replica in their rack, and may read from one that does not lead.
+    /// Whether consumers are directed to a replica in their rack, and may read from a follower.
     pub reads_nearby: bool,
-    /// Partitions in one `DescribeTopicPartitions` response.
+    /// The most partitions in one `DescribeTopicPartitions` response.
     pub described_partitions_max: u32,
-    /// Partitions of a topic created without a number.
+    /// The default number of partitions of a new topic.
     pub partitions_default: i32,
-    /// Replicas of a topic created without a number; `None` is min(3, brokers).
+    /// The default replication factor of a new topic. `None` means min(3, brokers).
     pub replication_factor_default: Option<i16>,
 }
 
-/// How the controller watches over brokers.
+/// The controller's settings for broker sessions and leader balancing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerConfig {
     /// A broker silent for this long is fenced.
     pub session_timeout: Duration,
-    /// How often a broker tells that it lives.
+    /// How often a broker sends a heartbeat.
     pub heartbeat_interval: Duration,
-    /// Whether leaderships go back to preferred replicas by themselves.
+    /// Whether leaderships return to the preferred replicas automatically.
     pub rebalances_leaders: bool,
-    /// How often that is looked at.
+    /// How often the controller checks for leaderships to return.
     pub balance_interval: Duration,
 }
 
 impl NodeConfig {
-    /// Reads, checks and types the whole configuration.
+    /// Reads, validates and parses the whole configuration.
     ///
     /// # Errors
-    /// Anything in it is unreadable, unknown, illegal or contradictory.
+    /// A source is unreadable, a key is unknown, or values are illegal or contradict each other.
     pub fn load(sources: &Sources) -> Result<Self, ConfigError> {
         let values = StaticConfig::read(sources)?;
         Self::from_static(values.clone()).map_err(|error| values.without_provided(error))
@@ -300,10 +298,11 @@ impl NodeConfig {
         Ok(config)
     }
 
-    /// The addresses to tell clients and brokers, once it is known which port each listener got.
+    /// The addresses to advertise to clients and brokers. `bound_port` returns the port that a
+    /// listener was bound to.
     ///
-    /// A listener that nothing is advertised for is told as it listens; one that listens at every
-    /// address is told as `hostname`.
+    /// A listener without an entry in `advertised.listeners` advertises the address that it listens
+    /// on. If it listens on all addresses, it advertises `hostname`.
     pub fn advertised_endpoints(
         &self,
         hostname: &str,
@@ -333,7 +332,7 @@ impl NodeConfig {
         self.listeners.iter().map(endpoint).collect()
     }
 
-    /// Logs which settings have no effect, or one that may surprise.
+    /// Logs the settings that have no effect, or whose effect may be surprising.
     pub fn report_unused(&self) {
         let open = self.open_listeners();
         if !open.is_empty() {
@@ -387,8 +386,10 @@ impl NodeConfig {
         warnings
     }
 
-    /// Where the quorum's listener is: where it is set, else at the address that `--peers` gives for this node, else beside the
-    /// inter-broker listener. The node chooses the port if it is 0. A node alone has none.
+    /// The address of the quorum's listener, or `None` for a node that runs alone.
+    ///
+    /// This is the configured address, or else this node's address in `--peers`, or else the host
+    /// of the inter-broker listener. If the port is 0, the node chooses one.
     pub fn quorum_address(&self) -> Option<(&str, u16)> {
         let membership = &self.membership;
         if let Some((host, port)) = &membership.listen {
@@ -416,7 +417,7 @@ impl NodeConfig {
         is_clustered(&self.membership, self.roles, &self.peers)
     }
 
-    /// Whether the settings show that the cluster has, or is to have, more nodes than this one.
+    /// Whether the settings show that the cluster has, or will have, other nodes.
     pub fn has_other_nodes(&self) -> bool {
         self.is_clustered() && (self.peers.len() != 1 || !self.roles.is_broker)
     }
@@ -424,7 +425,7 @@ impl NodeConfig {
     /// The same settings with the id that the cluster has given to this node.
     ///
     /// # Errors
-    /// They contradict that id.
+    /// The settings contradict that id.
     pub fn with_id(self, id: BrokerId) -> Result<Self, ConfigError> {
         self.with(&[(broker_keys::NODE_ID, &id.to_string())])
     }
@@ -432,7 +433,7 @@ impl NodeConfig {
     /// The same settings with the quorum listener that this node had when it last ran in a cluster.
     ///
     /// # Errors
-    /// They do not say how this node authenticates to others.
+    /// The settings do not say how this node authenticates to other nodes.
     pub fn with_quorum_listener(self, listen: &str, advertised: &str) -> Result<Self, ConfigError> {
         self.with(&[
             (broker_keys::CONTROLLER_QUORUM_LISTEN, listen),
@@ -448,7 +449,9 @@ impl NodeConfig {
         Self::from_static(values.clone()).map_err(|error| values.without_provided(error))
     }
 
-    /// A broker of Kafka has no quorum listener, so no firewall expects one. It must not open a way around the clients' logins.
+    /// Refuses an implicit quorum listener without authentication if clients have to log in. A
+    /// Kafka broker has no quorum listener, so no firewall expects one, and it would bypass the
+    /// clients' logins.
     fn check_unnamed_port(&self) -> Result<(), ConfigError> {
         let (membership, security) = (&self.membership, &self.security);
         let is_unnamed = !membership.join.is_empty()
@@ -491,7 +494,8 @@ impl NodeConfig {
         Ok(())
     }
 
-    /// Brokers with one `ZooKeeper` are one cluster in Kafka: here each would begin its own.
+    /// Refuses `zookeeper.connect` on a node that runs alone. In Kafka, brokers that share a
+    /// `ZooKeeper` form one cluster, but here each would create its own.
     fn check_zookeeper(&self) -> Result<(), ConfigError> {
         const KEY: &str = "zookeeper.connect";
         let is_given = self.values.text(KEY).is_some_and(|given| !given.is_empty());
@@ -506,7 +510,8 @@ impl NodeConfig {
         })
     }
 
-    /// It would hold until the next start at most: the controller reads what the metadata say.
+    /// Refuses a static `broker.assignments`. The controller reads the value from the metadata, so
+    /// a static value would last until the next start at most.
     fn check_assignments(&self) -> Result<(), ConfigError> {
         let key = broker_keys::BROKER_ASSIGNMENTS;
         if self.values.text(key.name).is_none() {
@@ -546,7 +551,8 @@ fn check_advertised(listeners: &[Listener], advertised: &[Listener]) -> Result<(
     Ok(())
 }
 
-/// Refuses to keep nothing. Only the key that takes effect counts: of milliseconds, minutes and hours the first one given.
+/// Refuses a retention time of 0. Only the effective key counts, which is the first one that is set
+/// among milliseconds, minutes and hours.
 fn check_retention(layers: &Layers<'_>) -> Result<(), ConfigError> {
     let answers = layers.topic_answers(topic_keys::RETENTION_MS);
     let winner = answers.first();
@@ -557,7 +563,7 @@ fn check_retention(layers: &Layers<'_>) -> Result<(), ConfigError> {
     }
 }
 
-/// Settings with which no member could stay.
+/// Refuses settings with which no member could stay in a group.
 fn check_groups(group: &GroupConfig) -> Result<(), ConfigError> {
     group.share.check_defaults()?;
     let consumer = &group.consumer;
@@ -580,7 +586,8 @@ fn check_groups(group: &GroupConfig) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// The one that is named; else, as in Kafka, the one that is called like the protocol between brokers; else the first.
+/// The listener that `inter.broker.listener.name` names. The default is, as in Kafka, the listener
+/// that is named after the inter-broker protocol, or else the first listener.
 fn inter_broker_listener(typed: &Typed<'_>, listeners: &[Listener]) -> Result<String, ConfigError> {
     let key = broker_keys::INTER_BROKER_LISTENER_NAME;
     let Some(name) = typed.text(key).map(|name| name.to_ascii_uppercase()) else {
@@ -612,7 +619,8 @@ impl Typed<'_> {
     }
 
     fn storage(&self) -> Result<StorageConfig, ConfigError> {
-        // Empty is not "not given": a template whose variable was empty must not lead the data elsewhere.
+        // An empty `log.dirs` is an error and does not fall back to `log.dir`. Otherwise an empty
+        // variable in a template would silently move the data elsewhere.
         let key = match self.0.fixed.text(broker_keys::LOG_DIRS.name) {
             Some(_) => broker_keys::LOG_DIRS,
             None => broker_keys::LOG_DIR,
@@ -848,7 +856,7 @@ mod tests {
         );
     }
 
-    /// The second one is as in the file that Kafka 4 comes with.
+    /// The second configuration matches the file that ships with Kafka 4.
     #[test]
     fn the_quorums_listener_is_not_a_clients_listener() {
         let common = [
@@ -876,7 +884,7 @@ mod tests {
         );
     }
 
-    /// Kafka's files for controllers and for brokers alone.
+    /// The settings are from Kafka's files for controller-only and broker-only nodes.
     #[test]
     fn a_single_role_counts_unless_the_other_settings_need_both() {
         let controller = [
@@ -904,7 +912,8 @@ mod tests {
         assert_eq!(roles(&broker[..1]), "broker,controller");
     }
 
-    /// A member that shows up as rarely as its session lasts would be fenced again and again.
+    /// A member whose heartbeat interval is as long as its session timeout would be fenced again
+    /// and again.
     #[test]
     fn groups_in_which_no_member_could_stay_are_refused() {
         let heartbeat = |ms: &str| load(&[("group.consumer.heartbeat.interval.ms", ms)]);
@@ -920,7 +929,7 @@ mod tests {
         assert!(session("1800000").is_ok() && session("1800001").is_err());
     }
 
-    /// The controller makes no topic with smaller segments: there would never be a coordinator.
+    /// The controller refuses a topic with smaller segments, so there would never be a coordinator.
     #[test]
     fn the_topic_of_the_groups_can_be_made() {
         let segment = |bytes: &str| load(&[("offsets.topic.segment.bytes", bytes)]);
@@ -949,7 +958,7 @@ mod tests {
         assert_eq!(policy.group.consumer.migration, MigrationPolicy::Upgrade);
     }
 
-    /// It deleted every sealed segment within seconds.
+    /// A retention of 0 would delete every sealed segment within seconds.
     #[test]
     fn a_retention_of_nothing_is_refused() {
         for key in ["ms", "minutes", "hours"] {
@@ -967,7 +976,8 @@ mod tests {
         assert!(load(&overruled).is_ok(), "as with Kafka");
     }
 
-    /// Each would have begun a cluster of its own, or put data where nobody looks for them.
+    /// If these were ignored, the node would create its own cluster, or store data in an unexpected
+    /// place.
     #[test]
     fn what_decides_where_things_belong_is_never_ignored() {
         for (key, value) in [

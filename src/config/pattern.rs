@@ -1,25 +1,29 @@
-//! Clients' regular expressions over names: of topics in a subscription, of transactional ids in a listing, of clients whose
-//! metrics are wanted. Pure.
+//! Regular expressions from clients. They match topics in a subscription, transactional ids in a
+//! listing, and clients in a metrics subscription. Pure.
 //!
-//! - A pattern matches whole names. The syntax is RE2's as far as the `regex` crate has it: no look-around and no
-//!   back-references, so that matching takes time linear in the name.
-//! - `\w`, `\d` and their like mean ASCII, as in RE2. Names of topics are ASCII too, so that nothing else is missed.
-//! - A hostile pattern costs bounded memory: what is too long, or would compile to more than a limit, is refused.
+//! - A pattern matches whole names. The syntax is RE2's, as far as the `regex` crate supports it.
+//!   There is no look-around and there are no back-references, so matching takes linear time.
+//! - `\w`, `\d` and similar classes match only ASCII, as in RE2. Topic names are ASCII too, so no
+//!   topic is missed.
+//! - A hostile pattern costs bounded memory. A pattern is refused if its text or its compiled form
+//!   exceeds a limit.
 
 use std::borrow::Cow;
 
 use regex::bytes::{Regex, RegexBuilder};
 
-/// The longest text of a pattern. It is read before it is known what it compiles to.
+/// The length limit of a pattern's text. The text needs its own limit, because it is parsed before
+/// its compiled size is known.
 const TEXT_BYTES_MAX: usize = 1 << 15;
-/// The most that a compiled pattern takes: a list of a hundred names, or several times `[\w.-]{1,249}`.
+/// The size limit of a compiled pattern. It is enough for a list of a hundred names, or for several
+/// times `[\w.-]{1,249}`.
 const COMPILED_BYTES_MAX: usize = 1 << 18;
-/// The most that the matcher keeps of the states that it has seen.
+/// The size limit of the matcher's cache of states.
 const CACHE_BYTES_MAX: usize = 1 << 20;
 /// How deep groups may nest.
 const NEST_MAX: u32 = 64;
 
-/// Why a text is no pattern, for whoever wrote it.
+/// The reason why a pattern is invalid, as a message for its author.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidPattern(pub String);
 
@@ -29,14 +33,15 @@ pub struct Pattern(Regex);
 
 impl Pattern {
     /// # Errors
-    /// The text is no regular expression, or too large a one.
+    /// The text is not a valid regular expression, or is too large.
     pub fn new(text: &str) -> Result<Self, InvalidPattern> {
         if text.len() > TEXT_BYTES_MAX {
             let reason = format!("it is longer than {TEXT_BYTES_MAX} bytes");
             return Err(InvalidPattern(reason));
         }
         let text = without_quotes(text);
-        // Alone first: a pattern that closes a group it did not open must not become one by what is put around it.
+        // Compile the text alone first. A pattern with unbalanced parentheses, such as `a)|(b`,
+        // would become valid inside the wrapping group.
         compile(&text)?;
         compile(&format!(r"\A(?:{text})\z")).map(Self)
     }
@@ -57,15 +62,15 @@ fn compile(text: &str) -> Result<Regex, InvalidPattern> {
             .build()
     };
     let built = build(false).or_else(|error| match error {
-        // RE2 has classes beyond ASCII too, `\pL` and the like.
+        // Retry with Unicode, because RE2 also has non-ASCII classes such as `\pL`.
         regex::Error::Syntax(_) => build(true).map_err(|_| error),
         _ => Err(error),
     });
     built.map_err(|error| InvalidPattern(error.to_string()))
 }
 
-/// The pattern with what stands between `\Q` and `\E`, or after `\Q`, as the text that it is: the `regex` crate does not
-/// know them.
+/// Replaces each `\Q...\E` section with its escaped text, because the `regex` crate does not
+/// support that syntax. Without `\E`, the section extends to the end.
 fn without_quotes(text: &str) -> Cow<'_, str> {
     if !text.contains(r"\Q") {
         return Cow::Borrowed(text);
@@ -79,7 +84,7 @@ fn without_quotes(text: &str) -> Cow<'_, str> {
             plain.push_str(&regex::escape(quoted));
             after
         } else {
-            // Whatever follows is escaped: a backslash begins nothing then.
+            // Copy the escaped character too, so that an escaped backslash cannot start a `\Q`.
             let mut after = after.chars();
             plain.push('\\');
             plain.extend(after.next());
@@ -124,7 +129,7 @@ mod tests {
         assert!(Pattern::new(&"[a]".repeat(TEXT_BYTES_MAX)).is_err());
     }
 
-    /// With Unicode's classes the first two took 3 MiB and more, and were refused.
+    /// With Unicode classes, the first two patterns would take 3 MiB or more, and be refused.
     #[test]
     fn classes_are_those_of_re2() {
         assert!(matches(r"[\w.-]{1,64}", "orders.v1-eu"));

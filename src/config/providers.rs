@@ -51,8 +51,8 @@ pub(crate) fn is_own_key(key: &str) -> bool {
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// Resolves the placeholders in the brokers and the security settings of a client's properties. Other settings are not read,
-/// and stay as they are.
+/// Resolves the placeholders in a client's bootstrap servers and security settings. Other settings
+/// are not used, so they stay unchanged.
 ///
 /// # Errors
 /// A placeholder cannot be resolved.
@@ -63,7 +63,8 @@ pub fn resolve_for_client(
     resolve_leaving(properties, env, &mut |_| false)
 }
 
-/// As [`resolve_for_client`], but a placeholder stays if its provider is not listed and `stays` accepts it.
+/// Like [`resolve_for_client`], but keeps a placeholder if its provider is not listed and `stays`
+/// accepts it.
 ///
 /// # Errors
 /// Another placeholder cannot be resolved.
@@ -88,7 +89,7 @@ pub fn resolve_leaving(
     resolved.collect()
 }
 
-/// The providers that some settings declare.
+/// The config providers that a set of settings declares.
 pub(crate) struct Providers<'a> {
     pub(crate) given: &'a dyn Fn(&str) -> Option<String>,
     pub(crate) env: &'a [(String, String)],

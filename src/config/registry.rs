@@ -45,7 +45,8 @@ pub enum Strategy {
 }
 
 impl Strategy {
-    /// The strategies of a topic's keys and values, each only if the topic requires valid schema ids there.
+    /// The strategies for a topic's keys and values. Each is `None` unless the topic requires valid
+    /// schema ids there.
     pub fn required_by(settings: &Overrides) -> [Option<Self>; 2] {
         [
             (
@@ -70,7 +71,7 @@ impl Strategy {
     }
 }
 
-/// What other machines may do with the registry in a cluster without logins.
+/// The access that other machines have to the registry in a cluster without logins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AnonymousAccess {
     None,

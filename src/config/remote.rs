@@ -37,7 +37,8 @@ pub struct RemoteConfig {
     pub source: RestoreSource,
 }
 
-/// `restore.source.*`: how the store from which the cluster is restored differs from its own.
+/// `restore.source.*`: the settings in which the store that the cluster is restored from differs
+/// from the cluster's own store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoreSource {
     url: Option<String>,
@@ -48,7 +49,8 @@ pub struct RestoreSource {
 }
 
 impl RestoreSource {
-    /// The present URL of the old cluster's directory, which was at `recorded` during the restore.
+    /// The current URL of the old cluster's directory, whose URL was `recorded` at the time of the
+    /// restore.
     pub fn locate(&self, recorded: &str) -> String {
         let Some(url) = self.url.as_deref().map(|it| it.trim_end_matches('/')) else {
             return recorded.to_owned();
@@ -89,8 +91,8 @@ pub struct LiveRemoteConfig {
 }
 
 impl RemoteConfig {
-    /// The settings for reading the store from which the cluster is restored. Those of the cluster's own store fill the gaps, unless
-    /// the two URLs name different clouds.
+    /// The settings for reading the store from which the cluster is restored. Missing values come
+    /// from the cluster's own store, unless the two URLs name different clouds.
     #[must_use]
     pub fn for_source(&self) -> Self {
         let source = self.source.clone();
@@ -98,7 +100,7 @@ impl RemoteConfig {
             .map(|url| Some(url.as_ref()?.split_once("://")?.0).filter(|it| *it != "file"));
         let own =
             Some(self).filter(|_| !matches!(clouds, [Some(one), Some(other)] if one != other));
-        // A secret belongs to its access key.
+        // The cluster's own secret key is valid only together with its own access key.
         let own_keys =
             own.filter(|it| source.access_key.is_none() || source.access_key == it.access_key);
         Self {
@@ -147,7 +149,8 @@ impl RemoteConfig {
         Ok(config)
     }
 
-    /// The reasons never quote a value, because a malformed address may contain a password.
+    /// Validates the settings. The errors never quote a value, because a malformed address may
+    /// contain a password.
     fn check(&self, switch: Option<&str>) -> Result<(), (&'static ConfigKey, &'static str)> {
         const NO_STORE: &str = "this needs an object store: set remote.storage.url to s3://BUCKET, \
              gs://BUCKET, az://CONTAINER or file:///PATH";

@@ -21,7 +21,7 @@ use accounts::Accounts;
 pub use token::TokenConfig;
 pub use token_login::{ClientCredentials, TokenLogin, TokenOrigin};
 
-/// A way to log in.
+/// A SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mechanism {
     Plain,
@@ -41,7 +41,7 @@ impl Mechanism {
         }
     }
 
-    /// One of those that clients use, by its name in any case.
+    /// Parses the name of a mechanism that clients may use, ignoring case.
     pub fn parse(name: &str) -> Option<Self> {
         let all = [Self::Plain, Self::OAuthBearer].into_iter();
         all.chain(ScramHash::ALL.map(Self::Scram))
@@ -58,18 +58,19 @@ impl fmt::Display for Mechanism {
 /// How clients log in at one listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SaslConfig {
-    /// Each with its `connections.max.reauth.ms`, if that is set. Empty if the listener has no SASL.
+    /// The enabled mechanisms, each with its `connections.max.reauth.ms` if that is set. Empty if
+    /// the listener has no SASL.
     pub mechanisms: Vec<(Mechanism, Option<Duration>)>,
     /// Names in `sasl.enabled.mechanisms` that ottla does not have.
     pub unsupported: Vec<String>,
-    /// The users of PLAIN. If there are none, it checks passwords against the SCRAM users.
+    /// The users of PLAIN. If there are none, PLAIN checks passwords against the SCRAM users.
     pub plain_users: BTreeMap<String, Secret>,
     pub tokens: Option<TokenConfig>,
     /// How the node connects to the issuer of the tokens.
     pub issuer_tls: Option<TlsConfig>,
 }
 
-/// What a client logs in with.
+/// A client's credentials for a password mechanism.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PasswordLogin {
     /// PLAIN or SCRAM.
@@ -135,13 +136,15 @@ fn plain_users(options: Options) -> Result<BTreeMap<String, Secret>, ConfigError
     options.into_iter().filter_map(user).collect()
 }
 
-/// Whether a value is only a placeholder of a shell, a template or Kubernetes, or a provider's placeholder with a typo.
+/// Whether a value is just an unexpanded placeholder of a shell, a template or Kubernetes, or a
+/// provider's placeholder with a typo.
 fn is_unexpanded(value: &str) -> bool {
     const FORMS: &str = r"^(\$\{[\w.:/-]+\}?|\$\([A-Z_][A-Z0-9_]*\)|\$[A-Z]+_[A-Z0-9_]+|[${]env:\w+\}?|\{\{ *[\w.]+ *\}\})$";
     value.starts_with(['$', '{']) && Regex::new(FORMS).is_ok_and(|forms| forms.is_match(value))
 }
 
-/// Whoever can read the configuration knows a password that is only the name of a variable.
+/// Refuses a password that is an unexpanded placeholder, because anyone who can read the
+/// configuration would know it.
 pub(crate) fn check_password(key: &str, password: &str) -> Result<(), ConfigError> {
     if is_unexpanded(password) {
         let reason = "has a password of a form such as ${NAME}, which nothing has replaced: write ${env:NAME} \
@@ -151,7 +154,8 @@ pub(crate) fn check_password(key: &str, password: &str) -> Result<(), ConfigErro
     Ok(())
 }
 
-/// As in Kafka, the listener's own `ssl.*` settings do not apply. Those among the JAAS options do, and Java's default trust store.
+/// The TLS settings for connections to a token issuer. As in Kafka, they come from the `ssl.*` JAAS
+/// options and Java's default trust store, and not from the listener's own `ssl.*` settings.
 fn issuer_tls(options: &Options, jvm: &JvmOptions) -> Result<TlsConfig, ConfigError> {
     let has_trust = options.keys().any(|key| key.starts_with("ssl.truststore."));
     let of_jvm = |property| jvm.get(property).map(str::to_owned);
@@ -247,7 +251,7 @@ impl PasswordLogin {
         Ok(Self::of(options, mechanism))
     }
 
-    /// The same from the section `KafkaClient` of the JAAS file that `jvm` names.
+    /// Like `resolve`, but reads the section `KafkaClient` of the JAAS file that `jvm` names.
     ///
     /// # Errors
     /// The file can't be read.
@@ -258,7 +262,7 @@ impl PasswordLogin {
         Ok(Self::of(accounts::of_client(jvm, mechanism)?, mechanism))
     }
 
-    /// What a node logs in with at a listener of other nodes.
+    /// The credentials with which this node logs in at a listener of other nodes.
     pub(super) fn of_node(
         settings: &Lookup<'_>,
         mechanism: Mechanism,

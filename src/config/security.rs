@@ -1,4 +1,5 @@
-//! Who may connect to a node and what they may do: the settings, checked against each other. No file is read here.
+//! Resolves and cross-checks the settings for authentication and authorization. The files with
+//! certificates and secrets are not read here.
 
 mod astray;
 pub(crate) mod classes;
@@ -46,18 +47,18 @@ impl std::fmt::Debug for Secret {
     }
 }
 
-/// What one listener asks of its connections.
+/// The TLS and authentication requirements of one listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListenerSecurity {
     pub name: String,
     pub tls: Option<TlsConfig>,
     pub sasl: SaslConfig,
-    /// What this node logs in with at the same listener of other nodes.
+    /// The credentials with which this node logs in at the same listener of other nodes.
     pub login: Option<PasswordLogin>,
 }
 
 impl ListenerSecurity {
-    /// Whether every client has to prove who it is.
+    /// Whether every client has to authenticate.
     pub fn authenticates(&self) -> bool {
         let tls = self.tls.as_ref();
         !self.sasl.mechanisms.is_empty()
@@ -73,7 +74,7 @@ pub struct AuthorizerConfig {
     pub allows_without_acl: bool,
 }
 
-/// The user that a cluster without users is given.
+/// The administrator that is created in a cluster without users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FirstAdministrator {
     pub user: String,
@@ -94,7 +95,7 @@ pub enum AuditTarget {
     File(PathBuf),
 }
 
-/// Everything about security that a node is told at start.
+/// A node's security settings at startup.
 #[derive(Clone, Debug)]
 pub struct SecurityConfig {
     /// One for each client listener, in their order.
@@ -102,19 +103,19 @@ pub struct SecurityConfig {
     pub quorum: ListenerSecurity,
     /// Set if HTTP is served over TLS.
     pub https: Option<TlsConfig>,
-    /// Holds the secret that nodes prove to each other.
+    /// The file with the shared secret with which nodes authenticate each other.
     pub secret_file: Option<PathBuf>,
-    /// Holds a second secret that the node accepts while the secret is being changed.
+    /// The file with a second secret that the node accepts while the secret is being rotated.
     pub alternate_secret_file: Option<PathBuf>,
-    /// The cluster is on its way from plain to secured.
+    /// Set while a running cluster is being migrated from plaintext to secured connections.
     pub allows_unauthenticated_nodes: bool,
-    /// `None`: everybody may do everything.
+    /// `None` means that every user may do everything.
     pub authorizer: Option<AuthorizerConfig>,
     pub administrator: Option<FirstAdministrator>,
     /// The SCRAM users that Bitnami's variables name. A cluster creates them once.
     pub first_users: Vec<(String, Secret)>,
     pub audit: Option<AuditTarget>,
-    /// How long the answer to a failed login is held back.
+    /// The delay before the response to a failed login.
     pub failure_delay: Duration,
     /// The largest request before a login, in bytes.
     pub login_frame_bytes: u32,
@@ -218,7 +219,8 @@ fn check_names_and_classes(
     classes::check_authorizer(settings)
 }
 
-/// Without a secret or a login, only its certificate tells a node from a stranger.
+/// Makes the quorum's listener require client certificates. Without a secret or a login, only a
+/// certificate distinguishes a node from a stranger.
 fn require_node_certificates(
     settings: &Lookup<'_>,
     listener: &str,
@@ -257,7 +259,8 @@ fn first_users(values: &StaticConfig, listeners: &[ListenerSecurity]) -> Vec<(St
         .unwrap_or_default()
 }
 
-/// `login`: the key that names this node's mechanism, if it has to log in at this listener of others.
+/// Resolves the security settings of one listener. If this node has to log in at the same listener
+/// of other nodes, `login` is the key that names its mechanism.
 fn listener(
     values: &StaticConfig,
     settings: &Lookup<'_>,
@@ -310,7 +313,9 @@ fn own_login(
     })
 }
 
-/// A certificate is one way to log in over HTTP, and probes have none: it is required only if this listener's own setting says so.
+/// The TLS settings of the HTTP listener. A client certificate is required only if this listener's
+/// own setting says so, because it is just one way to log in over HTTP, and health probes have
+/// none.
 fn https(settings: &Lookup<'_>) -> Result<TlsConfig, ConfigError> {
     let settings = settings.of_listener(HTTP_LISTENER);
     let mut tls = TlsConfig::resolve(&settings)?;

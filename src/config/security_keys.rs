@@ -1,13 +1,15 @@
 //! The broker configs for TLS, SASL, ACLs and quotas, sorted by name.
 //!
-//! - Their values are checked where a listener needs them: a Kafka file with settings for a listener that it does not use starts.
-//! - Different from Kafka on purpose: `sasl.enabled.mechanisms` defaults to SCRAM, because there is no GSSAPI.
+//! - A value is validated only if a listener needs it. A node therefore starts with a Kafka file
+//!   that has settings for an unused listener.
+//! - `sasl.enabled.mechanisms` differs from Kafka on purpose. It defaults to SCRAM, because ottla
+//!   has no GSSAPI.
 
 use crate::declare::{key, keys};
 use crate::key::{ConfigKey, Kind};
 use crate::unused_keys;
 
-/// Before the keys of one listener: `listener.name.internal.ssl.client.auth`.
+/// The prefix of per-listener keys, as in `listener.name.internal.ssl.client.auth`.
 pub(super) const LISTENER_PREFIX: &str = "listener.name.";
 
 pub(super) fn find(name: &str) -> Option<ConfigKey> {
@@ -15,7 +17,7 @@ pub(super) fn find(name: &str) -> Option<ConfigKey> {
     SECURITY_KEYS.get(at.ok()?).copied()
 }
 
-/// The key behind the prefix of a listener, or of a listener and a mechanism.
+/// Finds the key that follows the prefix of a listener, or of a listener and a mechanism.
 pub(super) fn find_prefixed(name: &str) -> Option<ConfigKey> {
     let (_listener, rest) = name.strip_prefix(LISTENER_PREFIX)?.split_once('.')?;
     let is_of_listeners = |key: &ConfigKey| {
@@ -27,7 +29,8 @@ pub(super) fn find_prefixed(name: &str) -> Option<ConfigKey> {
         .filter(is_of_listeners)
 }
 
-/// The names of the settings whose typos are refused, because a node would ask less of its clients without them.
+/// The names of the settings whose typos are refused, because a node would be less secure without
+/// them.
 pub(super) fn access_keys() -> impl Iterator<Item = &'static str> {
     let of_protocols = SECURITY_KEYS
         .iter()

@@ -18,7 +18,7 @@ pub const DEAD_LETTER_TOPIC: &str = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAM
 /// The topic setting that allows dead letters in a topic.
 pub const TAKES_DEAD_LETTERS: &str = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.key.name;
 
-/// Whether a group's setting is one of share groups.
+/// Whether a group setting applies to share groups.
 pub fn is_key(name: &str) -> bool {
     name.starts_with("share.") || name.starts_with("errors.")
 }
@@ -36,8 +36,11 @@ pub fn level_of(name: &str) -> Option<u16> {
     is_key(name).then_some(Feature::ShareGroups.level())
 }
 
-/// Whether a group divides its partitions among its members, as in Kafka, instead of giving each member all of them. It does so below
-/// the level that has the setting, because it could not opt out there. A new cluster has the level 0 for a moment.
+/// Whether a group divides its partitions among its members, as in Kafka, instead of giving each
+/// member all of them.
+///
+/// Below the feature level that introduces the setting, a group always divides them, because it
+/// could not opt out there. Level 0 is exempt, because a new cluster has it only briefly.
 pub fn divides_partitions(own: Option<&Overrides>, level: u16) -> bool {
     Feature::ShareRetries.needs_upgrade_from(level)
         || text(own, group_keys::SHARE_ASSIGNMENT_MODE) == "divided"
@@ -175,7 +178,7 @@ impl ShareGroupConfig {
         let delay = |entry: &GroupKey| {
             let given = own.and_then(|own| own.get(entry.key.name));
             let text = given.map(String::as_str).or(entry.key.default);
-            // A value that another release has stored, and that is no number, delays nothing.
+            // If another release has stored a value that is not a number, there is no delay.
             text.and_then(|text| text.parse().ok())
                 .map_or(Duration::ZERO, Duration::from_millis)
         };
@@ -266,7 +269,7 @@ pub enum OffsetReset {
 }
 
 impl OffsetReset {
-    /// The choice of a group with these settings; `None` if it is malformed.
+    /// The reset policy of a group with these settings, or `None` if the setting is malformed.
     pub fn of(own: Option<&Overrides>) -> Option<Self> {
         match text(own, group_keys::SHARE_AUTO_OFFSET_RESET) {
             "" | "latest" => Some(Self::Latest),

@@ -1,4 +1,5 @@
-//! Where static values come from, and the one place that decides which origin wins.
+//! Reads the static values from their sources. This is the only place that decides which source
+//! takes precedence.
 
 pub(crate) mod bitnami;
 mod images;
@@ -38,21 +39,22 @@ const NOT_KEYS: &[&str] = &[
     "VERSION",
 ];
 
-/// Before the keys in the environment of Kafka's images, and of Bitnami's.
+/// The prefix of settings in the environment of Kafka's images. Bitnami's image uses the next one.
 const KAFKA: &str = "KAFKA_";
 const KAFKA_OF_BITNAMI: &str = "KAFKA_CFG_";
-/// Before all other keys in the environment.
+/// The prefix of ottla's own settings in the environment.
 const OTTLA: &str = "OTTLA_";
-/// Before the keys that a container's image sets itself: whatever else is given goes before them.
+/// The prefix of the settings that a container image sets itself. Every other source takes
+/// precedence over them.
 const IMAGE: &str = "OTTLA_IMAGE_";
 
-/// What the official images, and Bitnami's, call the id of a new cluster.
+/// The variables in which the official images and Bitnami's image take the id of a new cluster.
 const CLUSTER_IDS: &[&str] = &["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
 const LISTENERS: &str = broker_keys::LISTENERS.name;
 const ADVERTISED: &str = broker_keys::ADVERTISED_LISTENERS.name;
 
-/// Who gave a value.
+/// The source of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// The command line.
@@ -79,14 +81,16 @@ impl fmt::Display for Origin {
     }
 }
 
-/// What the process was given, unread.
+/// The process's configuration sources, before they are parsed.
 #[derive(Clone, Debug, Default)]
 pub struct Sources {
     /// `key=value` pairs of the command line; the last of one key wins.
     pub flags: Vec<(String, String)>,
-    /// The environment: names that begin with `OTTLA_` or `KAFKA_` matter, `CLUSTER_ID`, and those that placeholders name.
+    /// The environment. The relevant variables are `CLUSTER_ID`, those that start with `OTTLA_` or
+    /// `KAFKA_`, and those that placeholders name.
     pub env: Vec<(String, String)>,
-    /// A `.toml` file, or with any other ending a `server.properties`.
+    /// The configuration file. It is TOML if its extension is `.toml`, and a `server.properties`
+    /// otherwise.
     pub file: Option<PathBuf>,
 }
 
@@ -109,16 +113,15 @@ impl Sources {
     }
 }
 
-/// A value and who gave it.
+/// A value and its source.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StaticValue {
     /// The canonical text.
     pub text: String,
-    /// Who gave it.
     pub origin: Origin,
 }
 
-// By hand: the text may be a secret.
+// Not derived, because the text may be a secret.
 impl fmt::Debug for StaticValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StaticValue")
@@ -127,16 +130,16 @@ impl fmt::Debug for StaticValue {
     }
 }
 
-/// The values given at start, by key. What nobody gave is not in here.
+/// The values that were set at startup, by key. Built-in defaults are not included.
 #[derive(Clone, Debug, Default)]
 pub struct StaticConfig {
     values: BTreeMap<String, StaticValue>,
     cluster_id: Option<String>,
     /// A file that was given and sets nothing.
     empty_file: Option<PathBuf>,
-    /// Variables of Kafka's images that are no keys, each with the key that it resembles.
+    /// Variables with a Kafka prefix that match no key, each with the key that it resembles.
     misspelt: Vec<(String, String)>,
-    /// The values that others have replaced, and the variables that nobody reads.
+    /// The values that were overridden, and the variables that nothing reads.
     pub(crate) dropped: Vec<Ineffective>,
     /// The keys whose values came from a config provider.
     provided: BTreeSet<String>,
@@ -146,7 +149,7 @@ pub struct StaticConfig {
     pub(crate) remarks: Vec<String>,
 }
 
-/// Why a configuration is refused. Each is one line that says where to look.
+/// Why a configuration is refused. Each message is one line that says where to look.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file can't be read.
@@ -157,12 +160,12 @@ pub enum ConfigError {
         /// The cause.
         source: std::io::Error,
     },
-    /// The file isn't what its ending says.
+    /// The file is not valid in the format that its extension indicates.
     #[error("{}: {reason}", path.display())]
     Syntax {
         /// The file.
         path: PathBuf,
-        /// What the parser says, with its line.
+        /// The parser's message, with the line number.
         reason: String,
     },
     /// A key that neither Kafka nor ottla has.
@@ -170,41 +173,42 @@ pub enum ConfigError {
     UnknownKey {
         /// The key.
         key: String,
-        /// Who gave it.
+        /// The source that has the key.
         origin: Origin,
         /// The key that was probably meant.
         suggestion: Option<String>,
     },
-    /// A value in quotes, which are part of it in a properties file and in the environment.
+    /// A value is in quotes. In a properties file and in the environment, the quotes would become
+    /// part of the value.
     #[error("{key} in {origin}: the quotes around the value would be part of it: leave them out")]
     Quoted {
         /// The key.
         key: String,
-        /// Who gave it.
+        /// The source of the value.
         origin: Origin,
     },
-    /// A value that its key doesn't take.
+    /// A value is not valid for its key.
     #[error("{source} (in {origin})")]
     Value {
-        /// Who gave it.
+        /// The source of the value.
         origin: Origin,
         /// What is wrong with it.
         source: ValueError,
     },
-    /// Values that are legal one by one and not together.
+    /// Values are valid individually, but contradict each other.
     #[error("{key}: {reason}")]
     Conflict {
         /// The key to change.
         key: &'static str,
-        /// Why.
+        /// The description of the conflict.
         reason: String,
     },
-    /// A setting that ottla cannot follow, and must not ignore.
+    /// A setting that ottla cannot honor, and must not ignore.
     #[error("{name}: {reason}")]
     Refused {
         /// The key, variable or file.
         name: String,
-        /// Why, and what to do.
+        /// The reason, and the remedy.
         reason: String,
     },
 }
@@ -268,12 +272,12 @@ impl StaticConfig {
         Ok(config)
     }
 
-    /// The value somebody gave for `key`.
+    /// The configured value of `key`, with its source.
     pub fn find(&self, key: &str) -> Option<&StaticValue> {
         self.values.get(key)
     }
 
-    /// Its text.
+    /// The text of the configured value of `key`.
     pub fn text(&self, key: &str) -> Option<&str> {
         self.find(key).map(|value| value.text.as_str())
     }
@@ -296,7 +300,7 @@ impl StaticConfig {
         })
     }
 
-    /// What a new cluster is to be called, as Kafka's images are told.
+    /// The id for a new cluster, from the variables that Kafka's images use for it.
     pub fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()
     }
@@ -329,8 +333,8 @@ impl StaticConfig {
             .insert(key.to_owned(), StaticValue { text, origin });
     }
 
-    /// Where to listen and what to advertise belong together: who gives one of them does not mean the other one as the image
-    /// has it.
+    /// Keeps `listeners` and `advertised.listeners` consistent. A user who sets only one of them
+    /// does not want the image's value for the other.
     fn match_listeners(&mut self) {
         let given = |key| self.find(key).filter(|value| !value.origin.is_image());
         let Some(advertised) = given(ADVERTISED) else {
@@ -346,7 +350,8 @@ impl StaticConfig {
         let text = if origin == Origin::Env(format!("{KAFKA}ADVERTISED_LISTENERS")) {
             listener::everywhere(&advertised.text)
         } else if self.find(LISTENERS).is_none() && !listener::is_local(&advertised.text) {
-            // Kafka's own default: nobody would reach what is advertised at ottla's, on loopback.
+            // Use Kafka's default. ottla's default is on loopback, so no client could reach the
+            // advertised address.
             "PLAINTEXT://:9092".to_owned()
         } else {
             return;
@@ -368,7 +373,7 @@ impl StaticConfig {
             return Err(ConfigError::Quoted { key, origin });
         }
         let text = match key {
-            // It is checked once its placeholders are resolved.
+            // The value is validated once its placeholders are resolved.
             Some(_) if providers::has_placeholder(value) => value.to_owned(),
             Some(key) => normalise(&key, value, &origin)?,
             None if is_of_others(name) => value.to_owned(),
@@ -398,7 +403,7 @@ impl StaticConfig {
         Ok(())
     }
 
-    /// Every variable that begins with `prefix` and with no longer one.
+    /// Applies every variable that starts with `prefix`, unless it has a longer known prefix.
     fn give_all_env(&mut self, prefix: &str, sources: &Sources) -> Result<(), ConfigError> {
         for (name, value) in &sources.env {
             let is_others = [KAFKA_OF_BITNAMI, IMAGE]
@@ -440,13 +445,14 @@ impl StaticConfig {
     }
 }
 
-/// Whether ottla reads a variable of Kafka's images although it stands for no key.
+/// Whether ottla reads a variable of Kafka's images although it corresponds to no key.
 fn is_read_by_name(name: &str) -> bool {
     let name = name.strip_suffix("_FILE").unwrap_or(name);
     CLUSTER_IDS.contains(&name) || images::reads(name) || bitnami::reads(name)
 }
 
-/// A secret that runs over its line, or lacks its `=`, is read as a key. The error must not repeat it.
+/// Keeps a secret out of an unknown-key error. A secret that continues on the next line, or that
+/// lacks its `=`, is parsed as a key.
 fn without_secret(error: ConfigError, previous: &str, path: &Path) -> ConfigError {
     let ConfigError::UnknownKey {
         key, suggestion, ..
@@ -477,7 +483,7 @@ fn normalise(key: &ConfigKey, value: &str, origin: &Origin) -> Result<String, Co
     })
 }
 
-/// Whether a value stands in quotes of one kind, those of word processors among them.
+/// Whether a value is enclosed in matching quotes, including typographic ones.
 fn is_quoted(value: &str) -> bool {
     const QUOTES: [[char; 2]; 4] = [
         ['"', '"'],
@@ -492,8 +498,9 @@ fn is_quoted(value: &str) -> bool {
     QUOTES.into_iter().any(is_in)
 }
 
-/// Whether a variable is one of those that Kubernetes gives every pod for a service, here one that is called `ottla` or
-/// begins so: `SERVICE_HOST`, `SERVICE_PORT` with the port's name, `PORT`, `PORT_9092_TCP` and more behind it.
+/// Whether a variable is one that Kubernetes sets in every pod for a service, here a service whose
+/// name starts with `ottla`. Examples are `SERVICE_HOST`, `SERVICE_PORT` with the port's name,
+/// `PORT`, and `PORT_9092_TCP` with any suffix.
 fn is_service_link(rest: &str) -> bool {
     let words: Vec<&str> = rest.split('_').collect();
     let is_port = |pair: &[&str]| matches!(pair, ["PORT", number] if number.parse::<u16>().is_ok());
@@ -503,7 +510,8 @@ fn is_service_link(rest: &str) -> bool {
             .any(|pair| matches!(pair, ["SERVICE", "HOST" | "PORT"]) || is_port(pair))
 }
 
-/// `LOG_DIRS` is `log.dirs`; two underscores are one underscore, three are a dash.
+/// Converts a variable's name to a key, so `LOG_DIRS` becomes `log.dirs`. Two underscores become
+/// one underscore, and three become a dash.
 fn env_key(rest: &str) -> String {
     rest.to_ascii_lowercase()
         .replace("___", "-")
@@ -541,7 +549,8 @@ mod tests {
         })
     }
 
-    /// `log.dirs="/data"` made a directory whose name has quotes, in the directory of the process.
+    /// Otherwise `log.dirs="/data"` would create a directory with quotes in its name, below the
+    /// working directory.
     #[test]
     fn quotes_around_a_value_are_refused_and_not_kept() {
         let env = |value| read(&[], &[("KAFKA_LOG_DIRS", value)], "");
@@ -580,7 +589,8 @@ mod tests {
         );
     }
 
-    /// They were flags, which went before what whoever ran the image had set.
+    /// The image must not pass its defaults as flags, because flags would override the user's
+    /// settings.
     #[test]
     fn what_an_image_sets_gives_way_to_everything_else() {
         let dockerfile = include_str!("../../docs/deploy/Dockerfile");
@@ -600,7 +610,7 @@ mod tests {
             text(&[("KAFKA_LOG_DIRS", "/a"), ("KAFKA_NODE_ID", "3")], ""),
             [own, told, "/a"]
         );
-        // What is advertised is about the listeners beside it, and never about others.
+        // The image's advertised address applies only to the image's own listeners.
         for name in ["KAFKA_LISTENERS", "KAFKA_CFG_LISTENERS", "OTTLA_LISTENERS"] {
             assert_eq!(text(&[(name, "A://:1")], ""), ["A://:1", "", "/data"]);
         }
@@ -610,7 +620,8 @@ mod tests {
         assert_eq!(text(&advertised, ""), [own, advertised[0].1, "/data"]);
     }
 
-    /// As Kafka's images do. The node listened on loopback, or refused the names.
+    /// Kafka's images do the same. Otherwise the node would listen on loopback, or refuse the
+    /// listener names.
     #[test]
     fn who_only_advertises_is_listened_for_there() {
         let listeners = |name: &str, advertised: &str| {
@@ -622,7 +633,8 @@ mod tests {
             listeners("KAFKA_ADVERTISED_LISTENERS", advertised).unwrap(),
             "PLAINTEXT://:29092,HOST://:9092"
         );
-        // Without an image's scripts Kafka listens at its own port: what is advertised may be forwarded there.
+        // Without an image's scripts, Kafka listens on its default port, to which the advertised
+        // address may be forwarded.
         let name = "OTTLA_ADVERTISED_LISTENERS";
         let default = Some("PLAINTEXT://:9092");
         assert_eq!(listeners(name, "PLAINTEXT://kafka:1").as_deref(), default);
@@ -646,7 +658,7 @@ mod tests {
         );
     }
 
-    /// The node started, and let everybody in.
+    /// If such a typo were ignored, the node would start and admit every client.
     #[test]
     fn a_typo_in_a_key_that_restricts_access_is_never_ignored() {
         let (acls, certificates) = ("authorizer.class.name", "listener.name.ssl.ssl.client.auth");

@@ -14,7 +14,7 @@ const INTERVAL: &str = "interval.ms";
 const MATCH: &str = "match";
 const METRICS: &str = "metrics";
 
-/// The default of `interval.ms`, and the longest interval that a client is told.
+/// The default of `interval.ms`, and the longest interval that the broker sends to a client.
 pub const INTERVAL_MS_DEFAULT: u32 = 300_000;
 const INTERVALS_MS: RangeInclusive<u32> = 100..=3_600_000;
 
@@ -33,7 +33,7 @@ static KEYS: [ConfigKey; 3] = [
         .doc("Prefixes of the names of the metrics that are pushed, or * for all."),
 ];
 
-/// Every config of a subscription, by name.
+/// Every config of a subscription, sorted by name.
 pub fn keys() -> &'static [ConfigKey] {
     &KEYS
 }
@@ -43,7 +43,7 @@ pub fn find(name: &str) -> Option<&'static ConfigKey> {
     KEYS.iter().find(|key| key.name == name)
 }
 
-/// What is known of a client, and can be matched.
+/// A property of a client that a subscription can match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Selector {
     InstanceId,
@@ -63,7 +63,7 @@ const SELECTORS: [(&str, Selector); 6] = [
     ("client_source_port", Selector::SourcePort),
 ];
 
-/// Why a subscription is refused. Texts begin as Kafka's.
+/// Why a subscription is refused. Each message starts with Kafka's text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubscriptionError {
     #[error("Subscription name can't be empty")]
@@ -105,7 +105,7 @@ impl Subscription {
             }
             None => INTERVAL_MS_DEFAULT,
         };
-        // Of two patterns for one selector the last counts, as in Kafka.
+        // If a selector has two patterns, the last one applies, as in Kafka.
         let patterns = list(MATCH).into_iter().map(pattern);
         Ok(Self {
             metrics: list(METRICS).into_iter().map(str::to_owned).collect(),
@@ -114,7 +114,8 @@ impl Subscription {
         })
     }
 
-    /// Whether it is for a client. What is not known of the client matches no pattern.
+    /// Whether the subscription applies to a client. An unknown property of the client matches no
+    /// pattern.
     pub fn matches<'a>(&self, client: impl Fn(Selector) -> Option<&'a str>) -> bool {
         let mut patterns = self.patterns.iter();
         patterns
@@ -151,7 +152,7 @@ pub fn check(configs: &Overrides) -> Result<Overrides, SubscriptionError> {
             suggestion: suggest::nearest(name, KEYS.iter().map(|key| key.name)),
         })?;
         let value = key.normalise(value)?;
-        // Kafka accepts a repeated item and forgets the repetition.
+        // Kafka accepts a repeated item and drops the duplicate.
         let (mut items, mut seen) = (list_items(&value), BTreeSet::new());
         items.retain(|item| seen.insert(*item));
         checked.insert(name.clone(), items.join(","));

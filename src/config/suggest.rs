@@ -1,13 +1,14 @@
-//! The key that a typo probably meant.
+//! Suggests the key that was probably meant by a misspelt name.
 
 use crate::security_keys::{self, LISTENER_PREFIX, access_keys};
 use crate::{broker_keys, topic_keys};
 
-/// The keys without which a node lets in more than its operator meant, and no client notices.
+/// Without this key or the next, a node grants more access than its operator intended, and no
+/// client notices.
 const AUTHORIZER: &str = security_keys::AUTHORIZER_CLASS_NAME.name;
 const CLIENT_AUTH: &str = security_keys::SSL_CLIENT_AUTH.name;
 
-/// What an error message adds when a key was probably meant.
+/// The suffix for an error message that suggests a key.
 pub(super) fn hint(suggestion: Option<&str>) -> String {
     let directories = [
         broker_keys::LOG_DIR.name,
@@ -26,15 +27,15 @@ pub(super) fn hint(suggestion: Option<&str>) -> String {
 
 /// The nearest broker key, when one is near enough to be meant.
 pub(super) fn broker_key(typo: &str) -> Option<String> {
-    // A topic's name for the setting: the broker's name for its default is what was meant.
+    // If the name is a topic setting, suggest the broker setting that provides its default.
     if let Some(synonym) = topic_keys::find(typo).and_then(|key| key.synonyms.first()) {
         return Some(synonym.broker.to_owned());
     }
     nearest(typo, broker_keys::all().into_iter().map(|key| key.name))
 }
 
-/// The key that turns on ACLs or client certificates, if `name` is a misspelling of it. Such a name is not ignored, unless its
-/// value turns nothing on.
+/// The key that enables ACLs or client certificates, if `name` is a misspelling of it and `value`
+/// enables something. Such a name must not be ignored.
 pub(super) fn access_key(name: &str, value: &str) -> Option<String> {
     if is_off(value) {
         return None;
@@ -58,7 +59,7 @@ pub(super) fn access_key(name: &str, value: &str) -> Option<String> {
     (meant != name).then_some(meant)
 }
 
-/// The security setting that `name` is a slight misspelling of, unless its value turns nothing on.
+/// The security setting of which `name` is a slight misspelling, if `value` enables something.
 pub(super) fn security_key(name: &str, value: &str) -> Option<String> {
     if is_off(value) {
         return None;
@@ -80,7 +81,7 @@ pub(super) fn topic_key(typo: &str) -> Option<String> {
 
 /// The nearest of some names, when one is near enough to be meant.
 pub(super) fn nearest(typo: &str, names: impl Iterator<Item = &'static str>) -> Option<String> {
-    // Longer input can't be a typo of a key, and the distance costs its square.
+    // Longer input cannot be a typo of a key, and computing the distance takes quadratic time.
     if typo.len() > 128 {
         return None;
     }

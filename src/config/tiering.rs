@@ -90,9 +90,10 @@ impl Tiering {
     }
 }
 
-/// The three limits in one unit, with their special values.
+/// The total retention, the local retention and the copy lag in one unit. They may still have their
+/// special values.
 struct Limits {
-    /// The last part of their keys.
+    /// The last part of their keys: `ms` or `bytes`.
     unit: &'static str,
     total: i64,
     local: i64,

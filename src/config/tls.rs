@@ -57,7 +57,7 @@ impl std::fmt::Display for Store {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAuth {
     None,
-    /// A client without one is `User:ANONYMOUS`.
+    /// A client without a certificate is `User:ANONYMOUS`.
     Requested,
     Required,
 }
@@ -65,14 +65,15 @@ pub enum ClientAuth {
 /// One side of TLS connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// Together they hold this side's certificate chain and key; empty for a client without a certificate.
+    /// The stores that together hold this side's certificate chain and key. Empty for a client
+    /// without a certificate.
     pub identity: Vec<Store>,
-    /// Opens PKCS12 and JKS files and encrypted keys among `identity`.
+    /// The password for the PKCS12 and JKS files and the encrypted keys in `identity`.
     pub identity_password: Option<Secret>,
-    /// Who signs the other side's certificate; `None` is the system's authorities.
+    /// The CA certificates that verify the other side. `None` means the system's CA certificates.
     pub trust: Option<Store>,
     pub trust_password: Option<Secret>,
-    /// Opens an encrypted PEM key, or the key in a JKS file.
+    /// The password for an encrypted PEM key, or for the key in a JKS file.
     pub key_password: Option<Secret>,
     pub client_auth: ClientAuth,
     /// Java's names of TLS versions; empty is all.
@@ -89,7 +90,7 @@ pub struct TlsConfig {
 
 impl TlsConfig {
     /// # Errors
-    /// A value that is none of its key's.
+    /// A value is not valid for its key.
     pub fn resolve(settings: &Lookup<'_>) -> Result<Self, ConfigError> {
         for key in [
             security_keys::SSL_KEYSTORE_TYPE,
@@ -155,7 +156,7 @@ impl TlsConfig {
     /// This configuration of `listener`, with the stores that `given` names.
     ///
     /// # Errors
-    /// The listener could not work with them.
+    /// The listener could not work with these stores.
     pub fn with_stores(
         &self,
         listener: &str,
@@ -168,7 +169,7 @@ impl TlsConfig {
         renewed.check_server(listener)
     }
 
-    /// Refuses what a server can't work with.
+    /// Refuses a configuration that a server cannot work with.
     pub(super) fn check_server(self, listener: &str) -> Result<Self, ConfigError> {
         if self.identity.is_empty() {
             return Err(conflict(
@@ -178,7 +179,7 @@ impl TlsConfig {
                 ),
             ));
         }
-        // With the system's authorities, anybody could buy a certificate that logs in.
+        // With the system's CA certificates, anybody could buy a certificate and log in with it.
         if self.client_auth != ClientAuth::None && self.trust.is_none() {
             return Err(conflict(
                 security_keys::SSL_TRUSTSTORE_LOCATION,

@@ -9,7 +9,7 @@ use crate::key::{Effect, ValueError};
 use crate::topic_keys::TopicKey;
 use crate::{Layers, Overrides, Tiering, broker_keys, suggest, topic_keys};
 
-/// What happens to old segments. Neither keeps everything.
+/// The cleanup policy for old segments. If neither flag is set, all records are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cleanup {
     /// Remove by time and size.
@@ -36,7 +36,7 @@ pub enum TopicOrigin {
     },
 }
 
-/// What batches are stored with.
+/// The compression with which the broker stores batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
     /// Whatever the producer chose.
@@ -53,7 +53,7 @@ pub enum Compression {
     Zstd(i32),
 }
 
-/// Whose clock a record's timestamp is.
+/// The clock from which a record's timestamp comes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampType {
     /// The producer's.
@@ -62,7 +62,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// How much of a batch is checked at produce.
+/// How much of a produced batch the broker validates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValidateRecords {
     /// Every record, compressed or not.
@@ -80,7 +80,7 @@ pub enum ValidateRecords {
     reason = "they are independent settings"
 )]
 pub struct TopicConfig {
-    /// This is no setting. The broker takes it from the state of the topic's mirror.
+    /// This is not a setting. The broker takes it from the state of the topic's mirror.
     pub origin: TopicOrigin,
     /// `segment.bytes`.
     pub segment_size: u32,
@@ -110,7 +110,8 @@ pub struct TopicConfig {
     pub flush_on_ack: bool,
     /// `cleanup.policy`.
     pub cleanup: Cleanup,
-    /// Whether records need keys. They do even while compaction waits for the nodes to agree on the policy.
+    /// Whether records must have keys. This stays true while compaction is paused because the nodes
+    /// disagree on the policy.
     pub needs_keys: bool,
     /// `delete.retention.ms`.
     pub delete_retention: Duration,
@@ -155,7 +156,7 @@ pub enum TopicConfigError {
         /// The name that was probably meant.
         suggestion: Option<String>,
     },
-    /// The key doesn't take the value.
+    /// The value is not valid for the key.
     #[error(transparent)]
     Value(#[from] ValueError),
     /// Two values contradict each other.
@@ -220,21 +221,23 @@ pub enum TopicConfigError {
     ValidatedDeadLetters,
 }
 
-/// `min.insync.replicas`: what was given stands exactly; else 2 of three or more replicas, else 1.
+/// The value of `min.insync.replicas`. An explicit value applies unchanged. The default is 2 for
+/// three or more replicas, and 1 otherwise.
 ///
-/// With one replica lost, two of three still hold every acknowledged record and still take writes; Kafka's own default of 1 would
-/// acknowledge records that only the leader has. It is asked for each partition and the replicas that it has now: a leader and a
-/// controller with two minimums lose records.
+/// If one of three replicas is lost, the other two still hold every acknowledged record and still
+/// accept writes. Kafka's default of 1 would acknowledge records that only the leader has. The
+/// minimum is computed for each partition from its current replicas, because records can be lost if
+/// a leader and the controller use different minimums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MinInsyncReplicas {
-    /// Somebody chose it.
+    /// The value was set explicitly.
     Given(u32),
-    /// It follows from the number of replicas.
+    /// The value is derived from the number of replicas.
     Derived,
 }
 
 impl MinInsyncReplicas {
-    /// The minimum of a partition with so many replicas.
+    /// The minimum for a partition with this many replicas.
     pub fn of(self, replicas: usize) -> usize {
         match self {
             Self::Given(given) => usize::try_from(given).unwrap_or(usize::MAX),
@@ -317,8 +320,8 @@ impl TopicConfig {
         Ok(checked)
     }
 
-    /// The canonical form of a topic's overrides, checked one by one and together.
-    /// The rules of tiered storage depend on the defaults too, and are left to [`Tiering::check`].
+    /// Validates a topic's overrides, individually and together, and returns their canonical form.
+    /// The rules of tiered storage also depend on the defaults, and are left to [`Tiering::check`].
     ///
     /// # Errors
     /// A name is unknown, a value isn't legal, or two contradict each other.
@@ -349,7 +352,8 @@ impl TopicConfig {
         self.flush_messages.is_some() && !self.flush_on_ack
     }
 
-    /// Tells somebody who has set `key`, which is `flush.messages` or its broker setting, how ottla differs from Kafka.
+    /// A notice that explains how ottla differs from Kafka, for a user who has set `key`. That is
+    /// `flush.messages` or its broker setting.
     pub fn flush_notice(key: &str) -> String {
         format!(
             "with a value above 1, {key} starts an fsync, but unlike Kafka, ottla acknowledges the write \
@@ -372,8 +376,9 @@ pub fn min_insync_replicas(layers: &Layers<'_>) -> MinInsyncReplicas {
     given.map_or(MinInsyncReplicas::Derived, MinInsyncReplicas::Given)
 }
 
-/// Typed access to the settings of a topic. Stored texts went through the registry; one that doesn't parse
-/// (written by another version) reads as the key's default, never as a panic.
+/// Typed access to the settings of a topic. Stored values were validated when they were set. A
+/// value from another version that does not parse is read as the key's default, and never causes a
+/// panic.
 pub(super) struct Typed<'a>(pub(super) &'a Layers<'a>);
 
 impl Typed<'_> {

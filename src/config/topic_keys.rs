@@ -1,8 +1,10 @@
 //! The topic configs: Kafka 4.4's names, types, defaults and ranges, and those that ottla adds.
 //!
-//! - Sorted by name, so that a look-up is a binary search and answers list keys in order.
-//! - A synonym is the broker key whose value is a topic's default, the first given one winning.
-//! - `internal.segment.bytes` is left out on purpose: it exists for Kafka's own tests.
+//! - The table is sorted by name, so a lookup is a binary search and responses list the keys in
+//!   order.
+//! - A synonym is a broker key that provides a topic key's default. The first synonym that is set
+//!   takes precedence.
+//! - `internal.segment.bytes` is left out on purpose, because it exists for Kafka's own tests.
 
 use ottla_metadata::{remote, schemas};
 
@@ -11,14 +13,14 @@ use crate::key::{ConfigKey, Kind, Update, Valid};
 use crate::registry::{BY_BOTH, BY_RECORD, BY_TOPIC};
 use crate::{broker_keys, remote_keys};
 
-/// What one step of a broker key's value is worth in the topic key's unit.
+/// The unit of a broker key, relative to the unit of its topic key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// The same unit.
     One,
-    /// Minutes for milliseconds.
+    /// The broker key is in minutes, and the topic key in milliseconds.
     Minutes,
-    /// Hours for milliseconds.
+    /// The broker key is in hours, and the topic key in milliseconds.
     Hours,
 }
 
@@ -27,21 +29,19 @@ pub enum Unit {
 pub struct Synonym {
     /// The name of the broker key.
     pub broker: &'static str,
-    /// Its unit.
     pub unit: Unit,
 }
 
 /// A topic config and the broker configs that give its default.
 #[derive(Clone, Copy, Debug)]
 pub struct TopicKey {
-    /// The key itself.
     pub key: ConfigKey,
-    /// Broker keys in the order they are asked.
+    /// The broker keys that provide the default, in order of precedence.
     pub synonyms: &'static [Synonym],
 }
 
 impl Synonym {
-    /// The topic key's value that the broker key's `value` means.
+    /// Converts the broker key's `value` to the unit of the topic key.
     pub fn convert(self, value: &str) -> String {
         let per_step = match self.unit {
             Unit::One => return value.to_owned(),
@@ -49,7 +49,7 @@ impl Synonym {
             Unit::Hours => 3_600_000,
         };
         match value.parse::<i64>() {
-            // Kafka's broker keys mean "no limit" by any negative number.
+            // In Kafka's broker keys, any negative number means "no limit".
             Ok(count) if count < 0 => "-1".to_owned(),
             Ok(count) => count.saturating_mul(per_step).to_string(),
             Err(_) => value.to_owned(),
@@ -98,7 +98,7 @@ const fn in_hours(broker: &ConfigKey) -> Synonym {
 }
 
 keys! {
-    /// Every topic key, by name.
+    /// Every topic key, sorted by name.
     pub static TOPIC_KEYS: &[TopicKey];
 
     #[expect(dead_code, reason = "it is read through the name that `ottla_metadata` defines")]

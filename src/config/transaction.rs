@@ -1,4 +1,4 @@
-//! What the configuration asks of transactions.
+//! The broker's settings for transactions.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub struct TransactionConfig {
     pub id_expiration: Duration,
     /// `transaction.partition.verification.enable`.
     pub is_verifying: bool,
-    /// How `__transaction_state` is made.
+    /// The settings with which `__transaction_state` is created.
     pub topic: CoordinatorTopicConfig,
     /// `transaction.state.log.min.isr`.
     pub topic_min_isr: i32,

@@ -1,9 +1,11 @@
 //! Durations and sizes with units (`7d`, `1GiB`), an addition to Kafka's plain numbers.
 //!
-//! Which unit family is legal follows from the key's name: `.ms`, `.seconds`, `.minutes` and
-//! `.hours` take durations, names that speak of bytes take sizes, everything else takes none.
+//! The key's name determines which units are legal. Names that end in `.ms`, `.seconds`, `.minutes`
+//! or `.hours` take durations. Names with the word `bytes`, or that end in `buffer.size`, take
+//! sizes. Other keys take no unit.
 
-/// The number that `text` means for the key `name`, or `None` when it isn't one.
+/// Converts `text`, a number with a unit, to the unit of the key `name`. Returns `None` if the text
+/// is not valid for that key.
 pub(super) fn parse(name: &str, text: &str) -> Option<i64> {
     let split = text.find(|c: char| !c.is_ascii_digit())?;
     let (digits, unit) = text.split_at_checked(split)?;
@@ -11,7 +13,8 @@ pub(super) fn parse(name: &str, text: &str) -> Option<i64> {
     let unit = unit.trim();
     let per_unit = if let Some(base) = duration_base_ms(name) {
         let unit_ms = duration_ms(unit)?;
-        // 90s as minutes would silently lose half a minute.
+        // Reject a duration that is not a whole number of the key's unit. Converting `90s` to
+        // minutes would silently lose half a minute.
         let total = count.checked_mul(unit_ms)?;
         return (total % base == 0).then_some(total / base);
     } else if is_size(name) {

@@ -1,13 +1,16 @@
 //! The broker configs of Kafka 4.4 that ottla knows by name and does not act on.
 //!
-//! Given at a start they are stored and shown, so that an existing `server.properties` works, and reported once at
-//! start, so that nobody believes in a setting without effect. Sorted by name.
+//! If they are set at startup, they are stored and shown, so that an existing `server.properties`
+//! works. They are also reported once at startup, so that nobody relies on a setting without
+//! effect. The table is sorted by name.
 //!
-//! At run time, those that Kafka accepts are stored and reported too, so that a tool's request does not fail because of them. The
-//! others are refused, and so are all security settings.
+//! At run time, changes to the keys that Kafka can change are stored and reported too, so that a
+//! tool's request does not fail because of them. Changes to other keys, and to all security
+//! settings, are refused.
 //!
-//! What decides who belongs to a cluster or where data lies is never ignored: it takes effect, or is refused. Neither is a Java class
-//! that decides about access: see `security/classes`.
+//! A setting that determines a cluster's members or the location of data is never ignored. It
+//! either takes effect or is refused. The same holds for a Java class that controls access: see
+//! `security/classes`.
 
 use crate::declare::{key, keys};
 use crate::key::{ConfigKey, Kind};
@@ -25,8 +28,8 @@ pub(super) fn all() -> impl Iterator<Item = ConfigKey> {
     UNUSED_KEYS.iter().chain(CLASS_KEYS).copied()
 }
 
-/// The keys that Kafka can change at run time, and whose changes ottla stores without acting on them. Three numbers of threads among
-/// them do take effect when they are given at start.
+/// The keys that Kafka can change at run time, and whose changes ottla stores without acting on
+/// them. Three of the thread counts do take effect if they are set at startup.
 const STORED_ONLY: &[&str] = &[
     "background.threads",
     "group.consumer.assignor.offload.enable",
@@ -55,7 +58,8 @@ impl ConfigKey {
     }
 }
 
-/// Any value of the kind is legal, because range checks would refuse files for the sake of values that mean nothing here.
+/// Declares an unused key. Any value of its kind is legal, because range checks would refuse files
+/// over values that have no effect here.
 const fn unused(name: &'static str, kind: Kind, default: Option<&'static str>) -> ConfigKey {
     let declaration = match default {
         Some(default) => key(name, kind).default(default),

@@ -6,10 +6,12 @@ use crate::{Bracketed, Endpoint, Listener, NodeConfig, SecurityProtocol};
 /// The port that the command line tries outside a container.
 const USUAL_PORT: u16 = 9092;
 
-/// The `HOST:PORT` at which commands reach this node, which advertises `endpoints`. A node that is only a controller has none.
+/// The `HOST:PORT` at which commands reach this node, which advertises `endpoints`. Returns `None`
+/// for a node that is only a controller.
 pub fn own_bootstrap(config: &NodeConfig, endpoints: &[Endpoint]) -> Option<String> {
     let usual = config.listeners.iter().find(|it| it.port == USUAL_PORT);
-    // Scripts bring the flags for the usual port. Without that port, prefer a listener that needs no flags.
+    // Scripts pass the flags for the protocol of the usual port, so prefer that protocol. Without
+    // that port, prefer a listener that needs no flags.
     let protocol = usual.map_or(SecurityProtocol::Plaintext, |it| it.protocol);
     let rank = |(listener, endpoint): &(&Listener, &Endpoint)| {
         // Such a listener sends its clients to the published ports of the host, which do not exist in the container.
@@ -29,7 +31,7 @@ pub fn own_bootstrap(config: &NodeConfig, endpoints: &[Endpoint]) -> Option<Stri
         listener.port
     };
     let host = if listener.protocol.has_tls() && endpoint.port == port {
-        // The certificate has this name.
+        // Use the advertised host, because the certificate is issued for that name.
         endpoint.host.as_str()
     } else if listener.is_wildcard() {
         "127.0.0.1"

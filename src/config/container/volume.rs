@@ -1,8 +1,9 @@
 //! Chooses the data directory of a container whose settings name none. Pure.
 //!
-//! The image's own directory is always a volume, but perhaps an anonymous one that is lost with the container. A volume at a path of
-//! Kafka's images is always deliberate, so a new node prefers it. A directory with data is never left for an empty one. If that data
-//! is Kafka's, the storage layer refuses to start on it.
+//! The image's own directory is always a volume, but perhaps an anonymous one that is lost with the
+//! container. A volume at a path of Kafka's images is always deliberate, so a new node prefers it.
+//! A node never switches from a directory with data to an empty one. If that data is Kafka's, the
+//! storage layer refuses to start on it.
 
 use std::path::Path;
 
@@ -29,8 +30,8 @@ pub(super) struct Choice<'a> {
     pub(super) unused: Vec<&'a str>,
 }
 
-/// The directories on volumes that Kafka might have used. The setting `log.dir` is only one of them, because the image's default has
-/// always overridden it.
+/// The directories on volumes that Kafka might have used. The value of `log.dir` is only a
+/// candidate like the others, because the image's default has always overridden it.
 pub(super) fn mounted<'a>(
     default: &str,
     log_dir: Option<&'a str>,
@@ -77,7 +78,8 @@ pub(super) fn unused_by<'a>(dirs: &str, mounts: &'a [String]) -> Vec<&'a str> {
         .collect()
 }
 
-/// Fails with the candidates if there is no reason to prefer one of them.
+/// Chooses the data directory from `default` and `volumes`. Fails with the candidates if there is
+/// no reason to prefer one of them.
 pub(super) fn choose<'a>(
     default: &'a str,
     mut volumes: Vec<&'a str>,
@@ -85,7 +87,8 @@ pub(super) fn choose<'a>(
 ) -> Result<Choice<'a>, Vec<&'a str>> {
     let mut candidates = volumes.clone();
     if volumes.is_empty() || contents(default) != Contents::Nothing {
-        // An older image creates an empty cluster in its own directory, which must not hide the real one after the next upgrade.
+        // An older image creates an empty cluster in its own directory. That cluster must not hide
+        // the real one after the next upgrade.
         candidates.retain(|dir| contents(dir) == Contents::Ottla);
         candidates.insert(0, default);
     } else if volumes.iter().any(|dir| contents(dir) != Contents::Nothing) {
@@ -134,7 +137,7 @@ mod tests {
     fn a_volume_for_kafka_is_used_unless_that_would_leave_data_behind() {
         const DIRS: [&str; 3] = [OWN, KAFKA, BITNAMI];
         let uses = |dir, unused| Ok(Choice { dir, unused });
-        // A row has the contents of those of DIRS that are mounted.
+        // Each row lists the contents of the mounted directories, in the order of `DIRS`.
         let table = [
             (vec![Nothing], uses(OWN, vec![])),
             (vec![Nothing, Nothing], uses(KAFKA, vec![])),

@@ -1,6 +1,7 @@
 //! The differences between a client file of librdkafka, which kcat and many clients use, and one of Kafka's Java client.
 
-/// These values of `ssl.ca.location` stand for the system's authorities, which are the default. Any other directory is refused.
+/// These values of `ssl.ca.location` stand for the system's CA certificates, which are the default.
+/// Any other directory is refused.
 const SYSTEM_TRUST: [&str; 4] = [
     "probe",
     "/etc/ssl/certs",

@@ -7,7 +7,7 @@ use crate::suggest::distance;
 use crate::{ConfigError, Secret};
 
 const JAAS_FILE: &str = "java.security.auth.login.config";
-/// Options that make Java stricter and that ottla has no way to follow, each with what to do instead.
+/// Options that make Java's TLS stricter and that ottla cannot honor, each with an alternative.
 const UNSUPPORTED: [(&str, &str); 3] = [
     (
         "com.sun.net.ssl.checkRevocation",
@@ -22,7 +22,8 @@ const UNSUPPORTED: [(&str, &str); 3] = [
 pub struct JvmOptions(BTreeMap<String, Secret>);
 
 impl JvmOptions {
-    /// Reads the value of `KAFKA_OPTS`. Kafka's scripts split it at blanks, whatever quotes it has.
+    /// Parses the value of `KAFKA_OPTS`. Like Kafka's scripts, it splits the value at whitespace,
+    /// even inside quotes.
     pub fn parse(options: &str) -> Self {
         let unquoted = |text: &str| text.trim_matches(['"', '\'']).to_owned();
         let properties = options.split_whitespace().filter_map(|word| {
@@ -37,7 +38,8 @@ impl JvmOptions {
         self.0.get(name).map(Secret::expose)
     }
 
-    /// The JAAS file. Java also takes a `file:` URL, and a second `=` in front.
+    /// The path of the JAAS file. As in Java, the value may be a `file:` URL, and may start with a
+    /// second `=`.
     pub(crate) fn jaas_file(&self) -> Option<PathBuf> {
         let path = self.get(JAAS_FILE)?.trim_start_matches('=');
         let of_url = path

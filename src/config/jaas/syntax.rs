@@ -57,7 +57,8 @@ impl Rest<'_> {
         Some(Module { class, options })
     }
 
-    /// Skips blanks and comments. A backslash counts as a blank, because it continues a line in the variables of Kafka's images.
+    /// Skips whitespace and comments, and returns whether the input has ended. A backslash counts
+    /// as whitespace, because it continues a line in the variables of Kafka's images.
     fn is_empty(&mut self) -> bool {
         loop {
             self.0 = self
@@ -84,14 +85,15 @@ impl Rest<'_> {
                 .is_some()
     }
 
-    /// A bare word that also ends at any of `ends`, or a text in single or double quotes, in which a backslash escapes.
+    /// Reads a bare word, or a string in single or double quotes with backslash escapes. A bare
+    /// word also ends at any of `ends`.
     fn word(&mut self, ends: &[char]) -> Option<String> {
         let Some(quote) = ['"', '\''].into_iter().find(|quote| self.take(*quote)) else {
             let is_end =
                 |c: char| c.is_whitespace() || matches!(c, '=' | ';' | '"') || ends.contains(&c);
             let (word, rest) = self.0.split_at(self.0.find(is_end).unwrap_or(self.0.len()));
             self.0 = rest;
-            // A word processor's quotes would become part of a password.
+            // Reject typographic quotes, because they would become part of a password.
             let is_word = !word.is_empty() && !word.starts_with(['\u{201c}', '\u{2018}']);
             return is_word.then(|| word.to_owned());
         };

@@ -40,7 +40,8 @@ impl<'a> Accounts<'a> {
         }
     }
 
-    /// `settings` are those of the listener and the mechanism.
+    /// The JAAS options for `mechanism`. `settings` must be scoped to the listener and the
+    /// mechanism.
     pub(super) fn options(
         &self,
         settings: &Lookup<'_>,
@@ -50,7 +51,8 @@ impl<'a> Accounts<'a> {
             .value(security_keys::SASL_JAAS_CONFIG)
             .map(|line| jaas::options(&line))
             .transpose()?;
-        // Kafka ignores a line that is not the mechanism's own. Without users it is a client's, and must not hide the file's users.
+        // Kafka ignores a line that lacks the mechanism's prefix. If such a line has no users, it
+        // is meant for a client, and must not hide the users in the JAAS file.
         let has_users = |line: &Options| line.keys().any(|name| name.starts_with("user_"));
         match line {
             Some(line)

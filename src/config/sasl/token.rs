@@ -1,4 +1,5 @@
-//! What a token must be like. Apart from its settings, so that the fuzz targets can take it alone.
+//! The requirements for a token. This is separate from the parsing of the settings, so that the
+//! fuzz targets can include it alone.
 
 use std::time::Duration;
 

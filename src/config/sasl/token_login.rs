@@ -37,13 +37,15 @@ pub struct ClientCredentials {
     pub id: String,
     pub secret: Secret,
     pub scope: Option<String>,
-    /// Whether the id and the secret are URL-encoded, as the RFC demands. Kafka's default is not to.
+    /// Whether the id and the secret are URL-encoded, as the RFC requires. By default, Kafka does
+    /// not encode them.
     pub encodes_header: bool,
     pub tls: TlsConfig,
 }
 
 impl TokenLogin {
-    /// As in Kafka, a property goes before the older option of the JAAS line.
+    /// Reads the login settings. As in Kafka, a property takes precedence over the older option in
+    /// the JAAS line.
     ///
     /// # Errors
     /// The settings are incomplete or contradict each other.

@@ -1,11 +1,11 @@
-//! Finds security settings for one listener whose name is slightly wrong. Kafka ignores them, and the listener then asks less of its
-//! clients than the operator believes.
+//! Finds per-listener security settings whose names are slightly misspelt. Kafka ignores them, and
+//! the listener is then less secure than the operator believes.
 
 use crate::security_keys::{self, LISTENER_PREFIX, access_keys};
 use crate::suggest::distance;
 use crate::{ConfigError, StaticConfig, broker_keys};
 
-/// Up to this many edits, a name is a typo of another.
+/// The largest edit distance at which a name counts as a typo of another.
 const TYPO_MAX: usize = 2;
 const MECHANISMS: [&str; 4] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer"];
 
@@ -34,7 +34,7 @@ pub(super) fn check(
         let is_own = listeners
             .iter()
             .any(|one| one.eq_ignore_ascii_case(listener));
-        // Kafka has mechanisms that ottla lacks, and their settings are of no concern.
+        // Skip the settings of GSSAPI, which Kafka has and ottla does not.
         let is_of_other_mechanism = key
             .split_once('.')
             .is_some_and(|(first, _)| first == "gssapi");
@@ -46,7 +46,7 @@ pub(super) fn check(
                     })
             })
         };
-        // Two edits already turn `internal` into `external`.
+        // Allow only one edit, because two edits already turn `internal` into `external`.
         let is_near = || {
             listeners
                 .iter()
@@ -72,9 +72,11 @@ pub(super) fn check(
     Ok(())
 }
 
-/// The setting of one of `listeners` that `given` is, or is a typo of. Both are without the prefix.
+/// The per-listener setting that `given` matches exactly or with a typo. Neither name includes the
+/// `listener.name.` prefix.
 fn nearest(given: &str, listeners: &[String]) -> Option<String> {
-    // The separators are what the names of variables get wrong.
+    // Ignore differences in separators, because those are easy to get wrong in the names of
+    // environment variables.
     let plain = |name: &str| name.to_ascii_lowercase().replace(['_', '-'], ".");
     let typed = plain(given);
     let of_nodes = [

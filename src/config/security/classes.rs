@@ -1,13 +1,14 @@
-//! The settings with which Kafka loads Java code that decides about access.
+//! Checks the settings with which Kafka loads Java classes that control access.
 //!
-//! ottla loads no classes. It starts if it does the same as the class that is named, and refuses to start otherwise, because it could
-//! let in somebody whom that class keeps out.
+//! ottla loads no classes. A node starts only if ottla behaves like the named class. Otherwise it
+//! could admit a client that the class would reject.
 
 use super::Lookup;
 use crate::key::{ConfigKey, list_items};
 use crate::{ConfigError, security_keys, unused_keys};
 
-/// A setting, the values that ottla has an equivalent of, and what to do about any other.
+/// A setting that names a class, with the values that ottla implements and the advice for any other
+/// value.
 pub(crate) struct Plugin {
     key: &'static ConfigKey,
     /// A name that ends with a dot stands for a package.
@@ -139,7 +140,8 @@ pub(crate) fn check(settings: &Lookup<'_>, plugins: &[Plugin]) -> Result<(), Con
     plugins.iter().try_for_each(|plugin| plugin.check(settings))
 }
 
-/// A value that is no class name, such as `on`, just turns ACLs on.
+/// Checks `authorizer.class.name`. A value that is not a class name, such as `on`, simply enables
+/// ACLs.
 pub(super) fn check_authorizer(settings: &Lookup<'_>) -> Result<(), ConfigError> {
     let class = settings.value(AUTHORIZER.key).unwrap_or_default();
     let providers = settings

@@ -9,12 +9,12 @@ use crate::{ConfigError, Secret};
 #[derive(Clone)]
 pub struct Lookup<'a> {
     given: &'a dyn Fn(&str) -> Option<String>,
-    /// The most specific first; the last is empty.
+    /// The prefixes to try, most specific first. The last one is empty.
     prefixes: Vec<String>,
 }
 
 impl<'a> Lookup<'a> {
-    /// Bare names only. `given` is the value that somebody gave for a name.
+    /// A lookup without prefixes. `given` returns the configured value for a name.
     pub fn new(given: &'a dyn Fn(&str) -> Option<String>) -> Self {
         let prefixes = vec![String::new()];
         Self { given, prefixes }
@@ -63,7 +63,8 @@ impl<'a> Lookup<'a> {
         names.find_map(|name| (self.given)(&name)).or_else(default)
     }
 
-    /// The value of a property of any name, without blanks around it; an empty one is none.
+    /// The trimmed value of a property, which need not be a declared setting. Returns `None` if the
+    /// value is empty.
     pub fn text(&self, key: &str) -> Option<String> {
         let text = self.raw_by_name(key)?.trim().to_owned();
         (!text.is_empty()).then_some(text)
@@ -95,7 +96,7 @@ impl<'a> Lookup<'a> {
             .is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
 
-    /// A negative number is 0.
+    /// Reads a number. A negative number is returned as 0.
     pub(crate) fn number(&self, key: &ConfigKey) -> Result<u64, ConfigError> {
         let text = self.value(key).unwrap_or_default();
         let known = key.normalise(&text).ok();

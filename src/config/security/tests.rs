@@ -62,7 +62,7 @@ fn a_listeners_own_settings_go_before_the_general_ones() {
     assert!(!format!("{config:?}").contains("hunter2"), "A3");
 }
 
-/// The listener stayed open, and the setting that was to close it counted as used.
+/// Otherwise the listener would stay open, while the setting that should secure it counts as used.
 #[test]
 fn a_prefix_that_matches_no_listener_is_reported() {
     for (scope, is_used) in [
@@ -208,7 +208,7 @@ fn a_misspelt_setting_of_a_listener_is_refused_with_the_right_name() {
     }
 }
 
-/// Each of these was ignored, so the node let in whom the class would have kept out.
+/// If one of these were ignored, the node would admit clients that the class would reject.
 #[test]
 fn a_java_class_without_an_equivalent_is_refused_by_name() {
     let base = "listeners=SASL_SSL://:1\nssl.keystore.location=k\nsasl.enabled.mechanisms=PLAIN";
@@ -241,7 +241,7 @@ fn a_java_class_without_an_equivalent_is_refused_by_name() {
     }
 }
 
-/// `ssl.client.auth=none` on the quorum's port was overridden in silence.
+/// `ssl.client.auth=none` on the quorum's port must not be overridden silently.
 #[test]
 fn the_quorums_port_does_without_certificates_only_by_choice() {
     let base = format!(

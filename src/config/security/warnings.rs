@@ -1,4 +1,4 @@
-//! What a node says at each start about settings that protect less than they seem to.
+//! The warnings that a node logs at startup about settings that protect less than they seem to.
 
 use crate::key::Effect;
 use crate::listener::is_loopback;
@@ -15,7 +15,8 @@ impl NodeConfig {
         listeners.filter(|(listener, _)| !is_loopback(&listener.host))
     }
 
-    /// The listeners that anybody on the network can use without a login, unless `open.to.all` says that this is meant.
+    /// The listeners that anybody on the network can use without a login. Empty if `open.to.all`
+    /// confirms that this is intended.
     pub fn open_listeners(&self) -> Vec<String> {
         if self.values.text(security_keys::OPEN_TO_ALL.name) == Some("true") {
             return Vec::new();
@@ -36,8 +37,8 @@ impl NodeConfig {
         open
     }
 
-    /// Whether a key that was given has an effect. One with a listener's prefix has none unless the listener's name, and the
-    /// mechanism's, is right and in lower case.
+    /// Whether a configured key has an effect. A key with a listener's prefix has none unless the
+    /// names of the listener and the mechanism are correct and in lower case.
     pub fn is_used(&self, name: &str) -> bool {
         if providers::is_own_key(name) {
             return true;
@@ -72,7 +73,7 @@ impl NodeConfig {
             && (mechanism.is_empty() || is_mechanism())
     }
 
-    /// Where `ssl.client.auth` for all listeners does not apply.
+    /// Warnings about the listeners to which the general `ssl.client.auth` does not apply.
     fn client_auth_warnings(&self) -> Vec<String> {
         const KEY: &str = security_keys::SSL_CLIENT_AUTH.name;
         let Some(given) = self
@@ -118,7 +119,7 @@ impl NodeConfig {
         warnings
     }
 
-    /// One line for each thing that an operator should know.
+    /// All warnings about the security settings, one line each.
     pub fn security_warnings(&self) -> Vec<String> {
         let security = &self.security;
         let given = self.values.iter().map(|(name, _)| name);

@@ -107,7 +107,8 @@ impl Users {
         options
     }
 
-    /// The users that the image stores for SCRAM. Where the brokers' user has a client's name, its password counts.
+    /// The users that the image stores for SCRAM. If the inter-broker user has the same name as a
+    /// client user, the inter-broker password takes precedence.
     pub(crate) fn for_scram(&self, with_broker: bool) -> Vec<Account> {
         let broker = self.broker.iter().filter(|_| with_broker);
         let all: std::collections::BTreeMap<_, _> =
@@ -130,7 +131,8 @@ pub(super) fn variable(sources: &Sources, name: &str) -> Result<Option<String>, 
     }
 }
 
-/// The image has no way to write an underscore, and restores it in the two listener names that have one.
+/// Restores the underscore in the listener names `sasl_ssl` and `sasl_plaintext`, as the image
+/// does. Its variables have no way to express an underscore.
 pub(super) fn with_listener_names(key: &str) -> String {
     let restored = ["ssl", "plaintext"].into_iter().find_map(|kind| {
         let rest = key.strip_prefix(&format!("{LISTENER_PREFIX}sasl.{kind}."))?;
@@ -143,7 +145,7 @@ pub(super) fn with_listener_names(key: &str) -> String {
     restored.unwrap_or_else(|| key.to_owned())
 }
 
-/// Whether this file reads a variable whose name resembles that of a setting.
+/// Whether `name` is a variable that this module handles, although it resembles a setting.
 pub(super) fn is_own(name: &str) -> bool {
     name.starts_with("KAFKA_TLS_") || name == "KAFKA_CFG_SASL_ENABLED_MECHANISMS_FILE"
 }
@@ -194,7 +196,7 @@ pub(super) fn complete(config: &mut StaticConfig, sources: &Sources) -> Result<(
     Ok(())
 }
 
-/// Refuses a misspelt variable that was to ask clients for a certificate.
+/// Refuses a misspelt variable that was meant to require client certificates.
 fn check_name(name: &str) -> Result<(), ConfigError> {
     const END: &str = "_CLIENT_AUTH";
     let is_right = name.trim_end_matches("_FILE").ends_with(END);
@@ -208,11 +210,11 @@ fn check_name(name: &str) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Sets keys that nobody has given.
+/// Sets only the keys that no other source has set.
 struct Gaps<'a>(&'a mut StaticConfig);
 
 impl Gaps<'_> {
-    /// The variables that stand for settings.
+    /// Applies the variables that correspond to settings.
     fn variables(&mut self, sources: &Sources) -> Result<(), ConfigError> {
         for (name, keys) in [
             ("KAFKA_CFG_SASL_ENABLED_MECHANISMS", &[MECHANISMS][..]),
@@ -268,7 +270,7 @@ impl Gaps<'_> {
         }
     }
 
-    /// The image's defaults, and the files that it finds by itself.
+    /// Applies the image's defaults, and the files that the image finds automatically.
     fn defaults(&mut self, sources: &Sources) -> Result<(), ConfigError> {
         let mounted = variable(sources, "KAFKA_MOUNTED_CONF_DIR")?;
         let directories = [

@@ -6,7 +6,7 @@ use super::{Origin, Sources, StaticConfig};
 use crate::jaas::JvmOptions;
 use crate::{ConfigError, file, security_keys};
 
-/// The directory that the variables name files in.
+/// The directory that contains the files that these variables name.
 const SECRETS: &str = "/etc/kafka/secrets";
 /// Variables that name a store, each with its setting.
 const STORES: [(&str, &str); 2] = [
@@ -34,7 +34,7 @@ const CREDENTIALS: [(&str, &str); 3] = [
         security_keys::SSL_TRUSTSTORE_PASSWORD.name,
     ),
 ];
-/// Where the Apache and Bitnami images look for a configuration file without being told.
+/// The paths at which the Apache and Bitnami images look for a configuration file by default.
 const MOUNTED_FILES: [&str; 3] = [
     "/mnt/shared/config/server.properties",
     "/bitnami/kafka/config/server.properties",
@@ -59,7 +59,8 @@ pub(super) fn complete(config: &mut StaticConfig, sources: &Sources) -> Result<(
         else {
             continue;
         };
-        // As in the images, these variables beat Kafka's other variables. ottla's own flags and variables beat them.
+        // As in the images, these variables override Kafka's other variables. ottla's own flags and
+        // variables override them in turn.
         let is_overruled = config.find(key).is_some_and(|value| match &value.origin {
             Origin::Flag => true,
             Origin::Env(name) => name.starts_with(super::OTTLA),
@@ -71,13 +72,14 @@ pub(super) fn complete(config: &mut StaticConfig, sources: &Sources) -> Result<(
                 .remarks
                 .push(format!("{variable} has no effect, because {key} is set"));
         } else if is_store && (path.exists() || config.find(key).is_none()) {
-            // A listener that needs a missing store says so with its path.
+            // Set the path even if the store is missing, so that a listener that needs it reports
+            // the path.
             config.derive(key, path.display().to_string(), variable);
         } else if path.exists() {
             config.derive(key, file::read_value(&path)?.trim().to_owned(), variable);
         } else {
             config.remarks.push(
-                // The value may be the password itself.
+                // Do not quote the value, because it may be the password itself.
                 format!("{variable} has no effect, because it names no file in {SECRETS}"),
             );
         }
@@ -91,7 +93,8 @@ pub(super) fn complete(config: &mut StaticConfig, sources: &Sources) -> Result<(
     Ok(())
 }
 
-/// The file is not read by itself, because it may name other data directories than the node has used so far.
+/// Refuses to ignore a mounted file that has security settings. The file is not read automatically,
+/// because it may name other data directories than the node has used so far.
 fn check_mounted(path: &str) -> Result<(), ConfigError> {
     let pairs = file::read(Path::new(path)).unwrap_or_default();
     let is_about_access = |key: &str| {

@@ -6,7 +6,7 @@ use crate::providers::{self, Providers};
 use crate::{ConfigError, broker_keys, suggest};
 
 impl StaticConfig {
-    /// A provider whose limit is misspelt would read anything.
+    /// Refuses a misspelt restriction of a provider, because the provider could then read anything.
     fn check_limits(&self) -> Result<(), ConfigError> {
         for (name, value) in self.iter() {
             let Some((alias, given)) = name
@@ -29,7 +29,7 @@ impl StaticConfig {
         Ok(())
     }
 
-    /// The error without the values that came from providers.
+    /// Hides the values that came from config providers in an error.
     pub(crate) fn without_provided(&self, error: ConfigError) -> ConfigError {
         let mut message = error.to_string();
         let texts = self
@@ -37,7 +37,8 @@ impl StaticConfig {
             .iter()
             .filter(|key| self.is_secret(key))
             .filter_map(|key| self.text(key));
-        // A very short text would match by chance. Some errors repeat a value in one case.
+        // A very short text would match by chance. Some errors repeat a value in upper or lower
+        // case.
         let texts = texts.map(str::trim).filter(|text| text.len() > 3);
         for text in texts.flat_map(|text| {
             [
@@ -76,7 +77,7 @@ impl StaticConfig {
                 Err(error) => return Err(error),
             };
             let text = match key.filter(|key| key.name == name) {
-                // The registry's own error would repeat the value.
+                // The error from `normalise` would repeat the value.
                 Some(key) => key.normalise(&text).map_err(|_| {
                     ConfigError::refused(
                         name,

@@ -1,4 +1,5 @@
-//! Secured set-ups as people bring them: config providers, JAAS files, and the variables of Kafka's images.
+//! Tests secured setups as users migrate them from Kafka: config providers, JAAS files, and the
+//! variables of Kafka's images.
 
 use tempfile::TempDir;
 
@@ -55,7 +56,7 @@ fn users(config: &NodeConfig, listener: usize) -> Vec<String> {
         .collect()
 }
 
-/// A3. The text of the placeholder was the password.
+/// A3. The text of a placeholder must not become the password.
 #[test]
 fn providers_resolve_placeholders_and_their_values_stay_hidden() {
     let home = Home::with(&[
@@ -291,7 +292,8 @@ fn bitnamis_variables_give_users_and_stores_but_no_default_password() {
     );
 }
 
-/// Whoever followed the hint `log.dir` for Bitnami's `logs.dir` moved the node's data.
+/// A user who followed a hint from Bitnami's `logs.dir` to `log.dir` would change the node's data
+/// directory.
 #[test]
 fn no_hint_names_a_data_directory() {
     let error = Home::with(&[]).load("log.dirss=/a", "").unwrap_err();

@@ -1,4 +1,5 @@
-//! Keys that Kafka ignores in a broker's file and that are no typos. They are kept and reported like unused keys.
+//! Keys that Kafka ignores in a broker's file and that are not typos. They are kept and reported
+//! like unused keys.
 
 /// Keys of older Kafkas and of its distributions, and the prefixes of plugins' keys.
 const TOLERATED: &[&str] = &[
