@@ -1,7 +1,7 @@
-//! What must be true of every decision of the controller, record by record of the metadata log.
+//! The invariants of the controller's decisions, checked for each record of the metadata log.
 //!
-//! Pure, for simulated nodes and for real ones. A wrong decision loses records only if the right nodes fail right after it;
-//! here it is found when it is made.
+//! Pure, and used for both simulated and real nodes. A wrong decision loses records only if the
+//! right nodes fail right after it. These checks find it as soon as it is made.
 
 use ottla::metadata::record::{Entry, Record};
 use ottla::metadata::{
@@ -9,14 +9,16 @@ use ottla::metadata::{
     RecoveryState, TopicId,
 };
 
-/// Checks an entry that applies to `before`. `has_crashed`: whether the process of a broker epoch ended without a clean stop.
+/// Checks an entry that applies to `before`. `has_crashed` returns whether the process of a broker
+/// epoch exited without a clean shutdown.
 pub(crate) fn check(
     before: &MetadataImage,
     entry: &Entry,
     has_crashed: impl Fn(BrokerEpoch) -> bool,
 ) -> Result<(), String> {
     let after = before.apply(entry).image;
-    // The partitions of a broker change before its registration does, so this is asked of the whole entry.
+    // A broker's partitions change before its registration does, so compare the images before and
+    // after the whole entry.
     let keeps_its_data = |id: BrokerId| {
         let both = before.brokers().find(id).zip(after.brokers().find(id));
         both.is_some_and(|(old, new)| old.epoch == new.epoch && old.directories == new.directories)
@@ -172,7 +174,8 @@ fn check_elr(
     Ok(())
 }
 
-/// A process keeps its broker epoch. A new one is in no ISR, and after a crash in no ELR: its logs may be shorter.
+/// A process keeps its broker epoch. A new process is in no ISR. After a crash it is in no ELR
+/// either, because its logs may be shorter.
 fn check_registration(
     image: &MetadataImage,
     old: &BrokerImage,
@@ -242,7 +245,7 @@ mod tests {
             .collect()
     }
 
-    /// Led by the first one in sync.
+    /// A partition whose leader is the first replica in `isr`.
     fn partition(replicas: &[i32], isr: &[i32], epochs: (i32, i32)) -> PartitionImage {
         PartitionImage {
             replicas: ids(replicas),

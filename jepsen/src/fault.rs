@@ -1,9 +1,12 @@
-//! A [`Workload`] against real nodes under faults: a cluster, clients of its own, a nemesis, a verdict.
+//! Runs a [`Workload`] against real nodes under faults, with its own clients, a nemesis and a
+//! verdict.
 //!
-//! - What a client can't prove to be without effect is `info`, never `fail`.
-//! - The nemesis follows steps that a seed repeats, by [scenarios](scenario) with names; every step stands in the history.
+//! - An operation is recorded as `fail` only if the client can prove that it had no effect.
+//!   Otherwise it is `info`.
+//! - The nemesis follows the steps of named [scenarios](scenario), which a seed reproduces. The
+//!   history records every step.
 //! - Invariants are checked while the cluster runs ([`audit`]).
-//! - A run that met too little proves nothing, and says so.
+//! - A run in which too little happened proves nothing, and is reported as inconclusive.
 //! - Processes, namespaces and links of a run never outlive it, however it ends (see [`guard`]).
 
 mod admin;

@@ -1,14 +1,16 @@
-//! The history of a run: what clients asked, what they were told, and when.
+//! The history of a run: the clients' requests, the answers, and their times.
 //!
-//! A history is a sequence of [`Operation`]s in real-time order. Its file form is Jepsen's, so that others can judge
-//! the same run with their own tools: one EDN map a line, or one JSON object a line.
+//! A history is a sequence of [`Operation`]s in real-time order. Its file format is Jepsen's, so
+//! that others can judge the same run with their own tools. Each line is one EDN map or one JSON
+//! object.
 //!
 //! - `index` is dense from 0 and `time` never goes back: [`History`] refuses anything else.
 //! - A process has one open operation; after `info` (or `:end-process?`) its number never comes back, because a
 //!   process stands for one producer and consumer.
-//! - Bad input is an error with its line; nothing here panics on what a file holds.
+//! - Bad input gives an error with its line number. No file content causes a panic.
 //!
-//! The types are apart from those of the log on purpose: the judge shares no code with the judged.
+//! The types are deliberately separate from those of the log, so that the checker shares no code
+//! with the system under test.
 
 mod attempt;
 mod codec;
@@ -25,16 +27,16 @@ pub use datum::{Datum, Name};
 pub use edn::SyntaxError;
 pub use file::{Format, ReadError, Reader, Writer};
 
-/// What a client does that asks for the high watermark and the last stable offset of a key.
+/// The name of the operation that asks for a key's high watermark and last stable offset.
 pub(crate) const OFFSETS: &str = "offsets";
-/// What a client does that names the keys of the copy workload.
+/// The name of the operation that lists the keys of the copy workload.
 pub(crate) const LEVELS: &str = "levels";
 /// The operations of the queue workload.
 pub(crate) const BORROW: &str = "borrow";
 pub(crate) const ACKNOWLEDGE: &str = "acknowledge";
 pub(crate) const DEAD_LETTERS: &str = "dead-letters";
 
-/// A partition by its number in the history; which topic it is, only the harness knows.
+/// A partition, by its number in the history. Only the harness knows its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 pub struct Key(pub u64);
 
@@ -57,9 +59,9 @@ pub struct Operation {
     pub index: Index,
     /// Nanoseconds since the start of the run.
     pub time: u64,
-    /// Beginning or end.
+    /// Whether the operation begins or ends.
     pub kind: Kind,
-    /// Who did it.
+    /// The process that ran the operation.
     pub process: Process,
     /// What was done: Jepsen's `:f` and `:value`.
     pub action: Action,
@@ -76,11 +78,11 @@ pub enum Kind {
     Ok,
     /// It had no effect and never will.
     Fail,
-    /// Nobody knows: it may take effect at any later time, or never.
+    /// Its outcome is unknown. It may take effect at any later time, or never.
     Info,
 }
 
-/// Who did something.
+/// The actor of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Process {
     /// One producer and consumer.
@@ -94,13 +96,13 @@ pub enum Process {
 pub enum Action {
     /// Replaces the consumer's partitions by these.
     Assign(Vec<Key>),
-    /// Subscribes to the topics of these; the group decides who gets which.
+    /// Subscribes to the topics of these keys. The group assigns the keys to its members.
     Subscribe(Vec<Key>),
     /// Sends and polls.
     MicroOps(Verb, Vec<MicroOp>),
-    /// The client was thrown away.
+    /// The client was discarded.
     Crash,
-    /// A fault, or a look at the cluster.
+    /// A fault, or an inspection of the cluster.
     Other(Name, Datum),
 }
 
@@ -118,13 +120,12 @@ pub enum Verb {
 /// A part of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MicroOp {
-    /// A record for one key; its offset as far as it is known.
+    /// A record for one key, with its offset if that is known.
     Send {
-        /// Where to.
+        /// The partition that the record was sent to.
         key: Key,
-        /// Where it went.
+        /// The record's offset, if the broker reported it.
         offset: Option<Offset>,
-        /// What.
         value: Value,
     },
     /// What a poll returned by key; `None` if it never ran.
@@ -134,16 +135,14 @@ pub enum MicroOp {
 /// A record as a consumer saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Record {
-    /// Where.
     pub offset: Offset,
-    /// What.
     pub value: Value,
 }
 
 /// An optional field of an operation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Note {
-    /// Why it failed, or why nobody knows.
+    /// The reason why the operation failed, or why its outcome is unknown.
     Error(Datum),
     /// The keys of each rebalance that happened during the operation.
     RebalanceLog(Vec<Vec<Key>>),
@@ -151,6 +150,6 @@ pub enum Note {
     SeekToBeginning(bool),
     /// The process ends although its operation's outcome is known.
     EndProcess(bool),
-    /// A field that only the checker of its workload reads, or nobody.
+    /// A field that only its workload's checker reads, if any checker does.
     Other(Name, Datum),
 }

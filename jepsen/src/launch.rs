@@ -1,8 +1,10 @@
 //! Real node processes for tests: start, wait until ready, kill, stop.
 //!
 //! - A process that this module started never outlives its [`NodeProcess`].
-//! - A node that wrote of a bug of its own ([`BUGS`]) fails the test that runs it, whatever else the test looks at.
-//! - Ready means that the node said so: it prints one line with `listening on ADDRESS` once it serves.
+//! - A node that logs one of the [`BUGS`] fails the test that runs it, whatever else that test
+//!   checks.
+//! - A node is ready once it has printed a line with `listening on ADDRESS`, which it does when it
+//!   serves requests.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, BufRead as _, BufReader, Read};
@@ -16,15 +18,16 @@ use std::time::Duration;
 use ottla_platform::sync::{Condvar, Mutex};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// How long a node may take to become ready or to stop: far above what it takes, so that only a hang meets it.
+/// The timeout for a node to become ready or to stop. It is far above the normal time, so that only
+/// a hang reaches it.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// Between two looks whether the process still runs.
+/// The interval between two checks that the process still runs.
 const GLANCE: Duration = Duration::from_millis(20);
 
-/// What no line of a healthy node holds: it has no better word for an error, or it panicked.
+/// Texts that a healthy node never logs: an error without a more specific code, or a panic.
 const BUGS: [&str; 2] = ["UNKNOWN_SERVER_ERROR", "panicked at"];
-/// Lines beyond these are looked at for bugs and not kept.
+/// The number of lines to keep. Later lines are still checked for bugs.
 const LINE_COUNT_MAX: usize = 100_000;
 
 /// How a node is started, so that it can be started again the same way.
@@ -43,18 +46,18 @@ pub enum LaunchError {
     Spawn {
         /// The program.
         program: OsString,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// It ended before it was ready.
+    /// The node exited before it was ready.
     #[error("the node ended before it was ready ({status}): {output}")]
     Ended {
-        /// How it ended.
+        /// The exit status.
         status: ExitStatus,
-        /// What it wrote.
+        /// The node's output.
         output: String,
     },
-    /// It did not get there in time and was killed.
+    /// The node did not become ready or stop in time, and was killed.
     #[error("the node did not {what} within {PATIENCE:?} and was killed")]
     Late {
         /// `become ready` or `stop`.
@@ -93,7 +96,7 @@ impl NodeCommand {
         self
     }
 
-    /// Has the node log other events than usual.
+    /// Overrides the node's log filter.
     #[must_use]
     pub fn log_filter(mut self, filter: &'static str) -> Self {
         self.log_filter = Some(filter);
@@ -152,7 +155,7 @@ fn follow(pipe: impl Read + Send + 'static, output: Arc<Output>) -> JoinHandle<(
     })
 }
 
-/// What a node wrote.
+/// A node's output.
 #[derive(Debug, Default)]
 struct Output {
     said: Mutex<Said>,
@@ -162,7 +165,7 @@ struct Output {
 #[derive(Debug, Default)]
 struct Said {
     lines: Vec<String>,
-    /// The lines that tell of a bug.
+    /// The lines that indicate a bug.
     bugs: Vec<String>,
 }
 
@@ -183,7 +186,7 @@ impl Output {
         self.grown.notify_all();
     }
 
-    /// The first of what `find` finds in a line, waited for a little.
+    /// Returns the first match of `find` in the output, waiting up to `within` for one.
     fn find<T>(&self, within: Duration, find: impl Fn(&str) -> Option<T>) -> Option<T> {
         let first = |said: &Said| said.lines.iter().find_map(|line| find(line));
         let said = self
@@ -225,7 +228,8 @@ impl NodeProcess {
         })
     }
 
-    /// Whether it says, now or soon, a line that holds all these words.
+    /// Whether the node has printed, or prints before `within` has passed, a line with all these
+    /// words.
     pub fn says(&self, words: &[&str], within: Duration) -> bool {
         let has_all = |line: &str| words.iter().all(|word| line.contains(word));
         let found = self.output.find(within, |line| has_all(line).then_some(()));
@@ -261,7 +265,7 @@ impl NodeProcess {
         self.child.id()
     }
 
-    /// Ends it at once, as a crash does: `kill -9`.
+    /// Kills the node with `kill -9`, which simulates a crash.
     ///
     /// # Errors
     /// [`LaunchError::Process`].
@@ -294,7 +298,7 @@ impl NodeProcess {
 
 impl Drop for NodeProcess {
     fn drop(&mut self) {
-        // Already ended is fine; there is nobody to tell of anything else.
+        // The process may have exited already, and `drop` cannot return any other error.
         let _ = self.child.kill();
         let _ = self.child.wait();
         self.read_to_the_end();

@@ -1,8 +1,10 @@
-//! Many consumer groups at a time: each member a connection of its own, all of them on one thread.
+//! A load of many consumer groups. Each member has its own connection, and all members run on one
+//! thread.
 //!
-//! - Orders come in as lines, and each is answered by one line of JSON: whoever gives them owns the nodes, and looks at
-//!   them or kills them in between.
-//! - Nothing is judged by its duration. What breaks a promise is a problem, and the answer to `check` tells all of them.
+//! - Orders arrive as lines on stdin, and each is answered by one line of JSON. The caller owns the
+//!   nodes, and may inspect or kill them between orders.
+//! - Durations are never judged. Each violated guarantee is recorded as a problem, and the answer
+//!   to `check` lists the problems.
 
 mod board;
 mod check;
@@ -28,11 +30,12 @@ use tokio::time::{Instant, sleep};
 use self::board::Board;
 use self::member::{Member, Shared};
 
-/// Orders that may wait; nobody gives a second one before the first is answered.
+/// The capacity of the queue of orders. The caller waits for each answer before it sends the next
+/// order.
 const ORDERS_MAX: usize = 4;
-/// How long anything that was ordered may take.
+/// The timeout for any order.
 const PATIENCE: Duration = Duration::from_mins(3);
-/// How often it is looked whether it has come about; when it did is noted by the members.
+/// How often to check whether an order is complete. The members record the exact times themselves.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Which protocol the members speak.
@@ -44,31 +47,31 @@ pub enum Protocol {
     Consumer,
 }
 
-/// Which groups, and where.
+/// The groups to run, and the cluster to run them on.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Nodes to ask first.
+    /// The bootstrap nodes.
     pub bootstrap: Vec<SocketAddr>,
-    /// What the groups read; it is there.
+    /// The topic that the groups subscribe to. It must exist.
     pub topic: String,
     /// How many groups.
     pub groups: usize,
     /// Members of each.
     pub members: usize,
-    /// What they speak.
+    /// The group protocol.
     pub protocol: Protocol,
-    /// Between two heartbeats of a member, where it is the member that decides.
+    /// The interval between a member's heartbeats, if the protocol lets the member choose it.
     pub heartbeat: Duration,
-    /// Between two commits of a member.
+    /// The interval between a member's commits.
     pub commit: Duration,
-    /// Repeats when each member begins its intervals.
+    /// The seed for the times at which the members start their intervals.
     pub seed: u64,
 }
 
 /// Carries out orders until there are no more.
 ///
 /// # Errors
-/// The topic is not there, nobody tells of it, or an order makes no sense.
+/// The topic does not exist, its metadata cannot be fetched, or an order is invalid.
 pub fn run(options: Options) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -94,7 +97,7 @@ async fn serve(options: Options) -> Result<()> {
     Ok(())
 }
 
-/// The lines that come in.
+/// Reads the orders from stdin on a separate thread.
 fn orders() -> io::Result<mpsc::Receiver<String>> {
     let (to, orders) = mpsc::channel(ORDERS_MAX);
     let read = move || {
@@ -133,7 +136,8 @@ async fn carry_out(shared: &Rc<Shared>, order: &str) -> Result<Value> {
             json!({"groups": shared.board.borrow_mut().lose(node, clock::uptime())})
         }
         ["back"] => {
-            // Said when the node is dead: only what was acknowledged before, or was on its way, is there to be found.
+            // This order comes once the node is dead. Stop committing, so that `check` can find
+            // only the commits that were acknowledged or in flight before.
             shared.is_committing.set(false);
             let before = shared.board.borrow().rejoined;
             let came = until(shared, Board::is_back).await;
@@ -158,7 +162,7 @@ async fn hold(shared: &Rc<Shared>, wait: Duration) -> Value {
     })
 }
 
-/// Whether it came about in time.
+/// Waits until `is_so` holds, and returns whether that happened in time.
 async fn until(shared: &Rc<Shared>, is_so: impl Fn(&Board) -> bool) -> bool {
     let deadline = Instant::now() + PATIENCE;
     while !is_so(&shared.board.borrow()) {

@@ -1,15 +1,18 @@
-//! A lossy disk over real files, for a real process: what was not synced is gone when the process dies.
+//! A lossy disk over real files, for a real process. Unsynced changes are lost when the process
+//! dies.
 //!
-//! Two directories: the *live* one, which the process reads and writes with ordinary descriptors (so `sendfile` and
-//! maps work), and the *durable* one, to which a sync copies what changed. Opening the disk is the power cut: the
-//! live directory is thrown away and rebuilt from the durable one.
+//! It has two directories. The process reads and writes the *live* one with ordinary descriptors,
+//! so `sendfile` and memory maps work. A sync copies the changes to the *durable* one. Opening the
+//! disk simulates the power cut: it discards the live directory and rebuilds it from the durable
+//! one.
 //!
 //! - File data and length become durable with [`LossyFile::sync`]; after [`LossyDisk::write_back`], some of them earlier.
-//! - A name (create, rename, remove) becomes durable with [`LossyDisk::sync_dir`] of its directory, never earlier; a
-//!   synced file whose name was never synced is lost with its name. The names on the way to a directory are durable
-//!   when it is made, as both ports want it.
+//! - A name (create, rename, remove) becomes durable with [`LossyDisk::sync_dir`] of its directory,
+//!   never earlier. A synced file whose name was never synced is lost. The path to a new directory
+//!   is durable as soon as it is created, as both ports require.
 //! - `kill -9` keeps the page cache, so plain writes are enough to make the durable directory survive it.
-//! - [`LossyDisk::reopen`] is for a process that died alone: the system has written its page cache back.
+//! - [`LossyDisk::reopen`] is for a process that died without a power cut, so that the kernel has
+//!   written its page cache back.
 //!
 //! The durable directory holds `inodes/<id>` (the synced bytes of a file) and `names.log`: one JSON line for every
 //! directory sync, with the directory's id and its entries. A file `FAULTS` beside them makes the disk fail, hang or fill: see
@@ -42,7 +45,7 @@ use write_back::WriteBack;
 const INODES: &str = "inodes";
 const NAMES: &str = "names.log";
 const KEPT: &str = "kept";
-/// There while a live directory is made from the durable one.
+/// A marker file that exists while the live directory is being rebuilt from the durable one.
 const REBUILDING: &str = "rebuilding";
 
 /// A smaller file without blocks may have its bytes in its inode, or only in memory so far.
@@ -62,7 +65,8 @@ pub struct LossyDisk {
 struct State {
     tree: Tree,
     names: fs::File,
-    /// The open or once opened files by id: their unsynced ranges must outlive the descriptors.
+    /// The unsynced ranges of every file that has been opened, by id. They must outlive the file's
+    /// descriptors.
     files: BTreeMap<InodeId, Arc<Mutex<Ranges>>>,
 }
 
@@ -79,13 +83,13 @@ pub struct LossyFile {
 #[derive(Debug)]
 struct Durable {
     bytes: PathBuf,
-    /// Where the file was when it was opened.
+    /// The file's path when it was opened.
     path: PathBuf,
     faults: Arc<Faults>,
     write_back: Arc<WriteBack>,
 }
 
-/// How a file is opened; the words of both file-system ports.
+/// How a file is opened, in the terms that both file-system ports use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     Read,
@@ -95,15 +99,16 @@ enum Mode {
 }
 
 impl LossyDisk {
-    /// Opens the disk after its process died and the power stayed: what the live directory holds becomes durable.
+    /// Opens the disk after its process died without a power cut. The contents of the live
+    /// directory become durable.
     ///
     /// # Errors
-    /// Whatever the file system says.
+    /// Any error of the underlying file system.
     pub fn reopen(live: &Path, durable: &Path) -> io::Result<Self> {
         let kept = durable.join(KEPT);
         let gone = durable.join("gone");
         remove_dir(&gone)?;
-        // One that is there was not taken over whole when that process died, too.
+        // If `kept` exists, an earlier process died before it had finished adopting that directory.
         if !kept.exists() {
             if durable.join(REBUILDING).exists() {
                 return Self::cut_power(live, durable);
@@ -124,10 +129,11 @@ impl LossyDisk {
         Ok(disk)
     }
 
-    /// Cuts the power: the live directory becomes what the durable one holds.
+    /// Simulates a power cut by replacing the live directory with the contents of the durable one.
     ///
     /// # Errors
-    /// Whatever the file system says; `InvalidData` if `durable` is not the durable side of such a disk.
+    /// Any error of the underlying file system, or `InvalidData` if `durable` is not the durable
+    /// side of such a disk.
     pub fn open(live: &Path, durable: &Path) -> io::Result<Self> {
         if durable.join(KEPT).exists() {
             return Self::reopen(live, durable);
@@ -135,7 +141,8 @@ impl LossyDisk {
         Self::cut_power(live, durable)
     }
 
-    /// From now on some changes are durable before their sync, in no order: what a power cut leaves can be torn.
+    /// Makes some changes durable before their sync, in no particular order, so that a power cut
+    /// can leave torn writes.
     #[must_use]
     pub fn write_back(mut self) -> Self {
         self.write_back = Arc::new(WriteBack::on());
@@ -158,7 +165,7 @@ impl LossyDisk {
                 .and_then(|name| name.parse().ok());
             tree.never_use(id.ok_or(io::ErrorKind::InvalidData)?);
         }
-        // Until it is whole again, the live directory is worth nothing.
+        // Mark the live directory as invalid until it is completely rebuilt.
         let rebuilding = durable.join(REBUILDING);
         fs::write(&rebuilding, "")?;
         remove_dir(live)?;
@@ -179,7 +186,8 @@ impl LossyDisk {
         })
     }
 
-    /// Makes files and directories durable as they are, and gives them to the live directory.
+    /// Makes the files and directories below `from` durable as they are, and links them into the
+    /// live directory.
     fn take_over(&self, from: &Path, to: &Path) -> io::Result<()> {
         for entry in fs::read_dir(from)? {
             let entry = entry?;
@@ -288,7 +296,7 @@ impl State {
     }
 }
 
-/// Removes a directory with all that is in it, if it is there.
+/// Removes a directory with its contents. A missing directory is not an error.
 pub(crate) fn remove_dir(dir: &Path) -> io::Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -296,7 +304,8 @@ pub(crate) fn remove_dir(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Copies a file. A large one that is a single hole, as the ballast is, stays so: writing it out would be most of a restart.
+/// Copies a file. A large file that is a single hole, such as the ballast, stays sparse, because
+/// writing it out would take most of a restart.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let found = fs::metadata(from)?;
     if found.blocks() == 0 && found.len() >= HOLE_BYTES_MIN {
@@ -305,7 +314,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::copy(from, to).map(drop)
 }
 
-/// Makes `live` hold the durable entries of directory `id`, all the way down.
+/// Recursively fills `live` with the durable entries of directory `id`.
 fn rebuild(tree: &Tree, id: InodeId, live: &Path, inodes: &Path) -> io::Result<()> {
     for (name, child) in tree.durable_entries(id) {
         let path = live.join(name);
@@ -316,7 +325,7 @@ fn rebuild(tree: &Tree, id: InodeId, live: &Path, inodes: &Path) -> io::Result<(
         }
         match copy(&inodes.join(child.to_string()), &path) {
             Ok(()) => {}
-            // The name was synced, the file never was: it is there and empty.
+            // The name was synced but the file never was, so the file exists and is empty.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 fs::File::create(&path)?;
             }
@@ -396,7 +405,8 @@ impl LossyFile {
         durable.faults.before_sync(&durable.path)?;
         let mut dirty = self.dirty.lock();
         let target = durable.open()?;
-        // A cut below a range that is then written again must not bring old bytes back, so cuts come first.
+        // Apply truncations first. Otherwise old bytes could return where the file was truncated
+        // and then extended again.
         if let Some(cut) = dirty.lowest_cut() {
             let len = target.metadata()?.len();
             target.set_len(len.min(cut))?;

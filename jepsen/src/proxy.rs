@@ -1,10 +1,12 @@
-//! Where namespaces are not allowed: each node behind proxies of its own on the loopback interface, that know from
-//! which process a connection comes.
+//! Proxies that cut links where network namespaces are not allowed. Each node is behind its own
+//! proxies on the loopback interface, and they know which process opened each connection.
 //!
-//! - A cut link delays bytes in one direction until it is healed, as retransmission would; it never drops any. So a
-//!   connection still opens across a cut, and nothing comes through it.
-//! - Who opened a connection is read from `/proc`; one that no node opened belongs to a client and is never cut. The
-//!   kernel takes 10 ms to list its sockets, so connections that come meanwhile are looked up together.
+//! - A cut link delays bytes in one direction until it is healed, as retransmission would, and
+//!   never drops any. A connection therefore still opens across a cut, but nothing comes through
+//!   it.
+//! - The owner of a connection is read from `/proc`. A connection that no node opened belongs to a
+//!   client and is never cut. The kernel takes 10 ms to list its sockets, so connections that
+//!   arrive meanwhile are looked up together.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -21,22 +23,23 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::spawn_blocking;
 
-/// What the first node sends to the second: on connections to a door with records, or on others.
+/// One direction of traffic: the sending node, the receiving node, and whether the connection leads
+/// to a door with records.
 type Link = (i32, i32, bool);
 /// Process ids by node.
 type Processes = Arc<Mutex<BTreeMap<i32, u32>>>;
-/// A connection, and who wants to know whose the other end is.
+/// A request to look up a connection's owner, with the channel for the answer.
 type Question = (Ends, oneshot::Sender<Owner>);
 
-/// Questions that wait; a connection beyond them waits for its turn to ask.
+/// The capacity of the lookup queue. Further connections wait until there is room.
 const QUESTION_COUNT_MAX: usize = 256;
-/// A socket that is not listed in so many looks is gone.
+/// A socket that is missing from this many listings is considered closed.
 const LOOK_COUNT_MAX: usize = 5;
 
-/// A listener that stands for a node's.
+/// A proxy's listener in front of one of a node's ports.
 #[derive(Debug)]
 pub struct Door {
-    /// The node that it stands for.
+    /// The node behind the proxy.
     pub node: i32,
     /// Where others reach it.
     pub listener: BlockingListener,
@@ -46,15 +49,15 @@ pub struct Door {
     pub has_records: bool,
 }
 
-/// The two ends of a connection that has come. Sockets to different places may be bound to one port, so neither end
-/// alone names it.
+/// The two ends of an accepted connection. Sockets with different peers may be bound to the same
+/// port, so neither end alone identifies it.
 #[derive(Clone, Copy, Debug)]
 struct Ends {
     opener: SocketAddr,
     door: SocketAddr,
 }
 
-/// All proxies of a run; they end with it.
+/// All proxies of a run. Dropping this stops them.
 #[derive(Debug)]
 pub struct Proxies {
     cut: watch::Sender<BTreeSet<Link>>,
@@ -64,10 +67,10 @@ pub struct Proxies {
 }
 
 impl Proxies {
-    /// Opens the doors.
+    /// Starts a proxy on each door.
     ///
     /// # Errors
-    /// Too few files or threads.
+    /// The process has run out of file descriptors or threads.
     pub fn start(doors: Vec<Door>) -> Result<Self> {
         let (cut, cuts) = watch::channel(BTreeSet::new());
         let (stop, stopped) = oneshot::channel();
@@ -99,13 +102,14 @@ impl Proxies {
         })
     }
 
-    /// Must be called before a node's process starts. What it opens until it is known would pass for a client's, so
-    /// connections wait meanwhile.
+    /// Must be called before a node's process starts. Until its process id is known, its
+    /// connections would be mistaken for a client's, so all new connections wait meanwhile.
     pub fn starting(&self) -> Starting<'_> {
         Starting(known(&self.processes))
     }
 
-    /// What `from` sends does not reach `to` any more, through doors with records (`true`) or the others.
+    /// Blocks the traffic from `from` to `to`. In `doors`, `true` selects the doors with records,
+    /// and `false` the others.
     pub fn cut(&self, from: i32, to: i32, doors: &[bool]) {
         self.cut.send_modify(|cut| {
             cut.extend(doors.iter().map(|has_records| (from, to, *has_records)));
@@ -118,12 +122,12 @@ impl Proxies {
     }
 }
 
-/// A node is about to start.
+/// Holds back new connections while a node's process is starting.
 #[derive(Debug)]
 pub struct Starting<'a>(MutexGuard<'a, BTreeMap<i32, u32>>);
 
 impl Starting<'_> {
-    /// The node runs as this process now.
+    /// Records the node's new process id.
     pub fn runs(mut self, node: i32, process: u32) {
         self.0.insert(node, process);
     }
@@ -162,10 +166,12 @@ async fn serve(door: Door, cuts: watch::Receiver<BTreeSet<Link>>, ask: mpsc::Sen
             let link = match owner {
                 Owner::Node(opener) => Some((opener, node, has_records)),
                 Owner::Client => None,
-                // What a node said before it hung up must not slip through a cut.
+                // Bytes that a node sent before it closed the connection must not slip through a
+                // cut.
                 Owner::Nobody => return,
             };
-            // A node that is down refuses; the other side sees its connection end.
+            // If the node is down, it refuses the connection, and the other side sees its own
+            // close.
             if let Ok(inner) = TcpStream::connect(behind).await {
                 join(stream, inner, link, cuts).await;
             }
@@ -173,7 +179,7 @@ async fn serve(door: Door, cuts: watch::Receiver<BTreeSet<Link>>, ask: mpsc::Sen
     }
 }
 
-/// Looks up all questions that came while the last ones were looked up.
+/// Answers lookups in batches. Each batch has the lookups that arrived during the previous one.
 async fn answer(mut questions: mpsc::Receiver<Question>, processes: Processes) {
     let mut waiting = Vec::new();
     while questions.recv_many(&mut waiting, QUESTION_COUNT_MAX).await > 0 {
@@ -185,7 +191,7 @@ async fn answer(mut questions: mpsc::Receiver<Question>, processes: Processes) {
             for (ends, answer) in std::mem::take(&mut waiting) {
                 match owners.of(ends) {
                     Owner::Nobody if looks_left > 0 => waiting.push((ends, answer)),
-                    // Who asked may be gone.
+                    // The task that asked may be gone.
                     owner => drop(answer.send(owner)),
                 }
             }
@@ -233,7 +239,7 @@ async fn carry(
     }
 }
 
-/// Which node holds which socket, at one moment.
+/// A snapshot of which node owns which socket.
 #[derive(Debug)]
 struct Owners {
     /// The kernel's table of sockets.
@@ -241,12 +247,12 @@ struct Owners {
     by_inode: BTreeMap<String, i32>,
 }
 
-/// Who holds a socket.
+/// The owner of a socket.
 #[derive(Debug)]
 enum Owner {
     Node(i32),
     Client,
-    /// It is closed; or the kernel, which lists sockets while they come and go, has passed over it.
+    /// The socket is closed, or the kernel skipped it because its table changed during the listing.
     Nobody,
 }
 
@@ -271,7 +277,7 @@ impl Owners {
         }
     }
 
-    /// Who opened a connection.
+    /// Finds the owner of the socket that opened a connection.
     fn of(&self, ends: Ends) -> Owner {
         let (SocketAddr::V4(opener), SocketAddr::V4(door)) = (ends.opener, ends.door) else {
             return Owner::Client;
@@ -279,7 +285,7 @@ impl Owners {
         let inode = |line| inode_of(line, opener, door);
         let inode = self.table.lines().find_map(inode);
         match inode {
-            // A socket whose process has closed it, with bytes that may still be on their way.
+            // The process has closed the socket, but its bytes may still be in flight.
             None | Some("0") => Owner::Nobody,
             Some(inode) => {
                 let node = self.by_inode.get(inode);
@@ -298,7 +304,8 @@ fn inode_of(line: &str, local: SocketAddrV4, remote: SocketAddrV4) -> Option<&st
     words.nth(6)
 }
 
-/// An address as that table shows it: the host as the kernel holds it, the port as people write it.
+/// Formats an address as `/proc/net/tcp` does: the host in the kernel's byte order, and the port as
+/// an ordinary hexadecimal number.
 fn listed(address: SocketAddrV4) -> String {
     let host = u32::from_ne_bytes(address.ip().octets());
     format!("{host:08X}:{:04X}", address.port())

@@ -1,4 +1,5 @@
-//! The checker of the queue workload: all that [`w1`] asks of the log, and what a share group promises.
+//! The checker of the queue workload. It checks all of [`w1`]'s rules for the log, and the
+//! guarantees of a share group.
 //!
 //! Pure. A member alternates between a [`Loan`] and the acknowledgements of that loan.
 //!
@@ -43,7 +44,8 @@ impl Delivery<'_> {
         found.map(|(_, attempt)| *attempt)
     }
 
-    /// Until when the member certainly held the record. Only an answer shows that its session had lasted until then.
+    /// The time until which the member certainly held the record. Only an answered acknowledgement
+    /// shows that its session lasted that long.
     fn held_until(&self) -> Duration {
         let began = |attempt: &Attempt| Duration::from_nanos(attempt.invoked.time);
         let (mut locked, mut until) = (began(self.borrowed), Duration::ZERO);
@@ -68,14 +70,15 @@ impl Delivery<'_> {
         self.epoch.is_some() && self.epoch == other.epoch
     }
 
-    /// The rule that is broken by a delivery which was received after this one.
+    /// The rule, if any, that is broken by `later`, a delivery that was received after this one.
     fn conflict_with(&self, later: &Self) -> Option<Class> {
         let accepted = self.attempt_to(Acknowledgement::Accept, Outcome::Ok);
         if accepted.is_some_and(|accepted| accepted.index() < later.borrowed.invoked.index) {
             return Some(Class::LentAfterAcceptance);
         }
         let received = Duration::from_nanos(later.received.time);
-        // Otherwise it may be the delayed answer to an earlier loan, which has ended since.
+        // Unless one of these holds, `later` may be the delayed answer to an earlier loan that has
+        // ended since.
         let is_current = self.received < later.borrowed.invoked || received < later.held_until();
         (self.shares_epoch_with(later) && is_current && received < self.held_until())
             .then_some(Class::LentTwice)

@@ -1,9 +1,12 @@
-//! A proxy in front of a node's quorum listener that knows the calls of brokers, and can lose or repeat single ones.
+//! A proxy in front of a node's quorum listener. It recognises the brokers' calls, and can lose or
+//! repeat single ones.
 //!
 //! - It runs in the node's process, so it is paused and killed with it, and the port refuses connections when the node is down.
-//! - It does only what a network can do: a connection breaks before or after a call arrives, or a call that its sender has
-//!   given up on arrives late. Heartbeats and the quorum's own traffic pass untouched.
-//! - Orders come on stdin, one a line. Each call is a line on stderr, among the node's log.
+//! - It does only what a network can do: a connection breaks before or after a call arrives, or a
+//!   call arrives after its sender has timed out. Heartbeats and the quorum's own traffic pass
+//!   untouched.
+//! - It reads orders from stdin, one per line. It reports each call as a line on stderr, which is
+//!   also the node's log.
 
 use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
@@ -17,18 +20,19 @@ use ottla::wire::envelope::BrokerCall;
 use ottla::wire::private::{PrivateApi, PrivateRequest};
 use ottla_platform::sync::Mutex;
 
-/// How the lines begin that tell of a call that came, of one whose request or answer was lost, and of one that came again.
+/// The prefixes of the lines that report an incoming call, a lost request or answer, and a repeated
+/// call.
 pub(crate) const CALL: &str = "relay: call";
 pub(crate) const LOST: &str = "relay: lost";
 pub(crate) const REPEATED: &str = "relay: repeated";
-/// The latest so many calls can be repeated.
+/// The number of recent calls that are kept so that they can be repeated.
 const KEPT_MAX: usize = 256;
 /// How long the answer to a repeated call is waited for.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
-/// Bytes of the size in front of a frame.
+/// The length of a frame's size prefix.
 const SIZE_BYTES: usize = 4;
 
-/// What a relay is told to do.
+/// An order that sets how a relay treats calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Order {
     /// Everything arrives.
@@ -61,7 +65,7 @@ impl Order {
     }
 }
 
-/// Where the node listens whose relay is at `front`.
+/// The address at which a node listens if its relay is at `front`.
 pub(crate) fn behind(front: SocketAddr) -> SocketAddr {
     (Ipv4Addr::new(127, 0, 0, 2), front.port()).into()
 }
@@ -124,7 +128,7 @@ impl Relay {
         });
     }
 
-    /// Has the node work on a call whose answer nobody gets.
+    /// Delivers a call to the node, and discards the answer.
     fn deliver(&self, call: &[u8]) -> io::Result<()> {
         let mut node = TcpStream::connect(self.node)?;
         node.set_read_timeout(Some(ANSWER_WITHIN))?;
@@ -145,7 +149,7 @@ impl Relay {
         })
     }
 
-    /// Returns when the connection is to break.
+    /// Forwards the caller's frames to the node. Returns when the connection should be broken.
     fn carry_calls(&self, caller: &TcpStream, mut node: &TcpStream) -> io::Result<()> {
         loop {
             let frame = read_frame(caller)?;
@@ -164,7 +168,7 @@ impl Relay {
         Ok(())
     }
 
-    /// Remembers a call; returns the order that stands.
+    /// Remembers a call, and returns the current order.
     fn keep(&self, call: &[u8]) -> Order {
         let mut state = self.state.lock();
         if state.kept.len() == KEPT_MAX {
@@ -175,7 +179,7 @@ impl Relay {
     }
 }
 
-/// A frame with its size.
+/// Reads a frame, including its size prefix.
 fn read_frame(mut stream: &TcpStream) -> io::Result<Vec<u8>> {
     let mut size = [0; SIZE_BYTES];
     stream.read_exact(&mut size)?;
@@ -199,7 +203,7 @@ fn call_in(frame: &[u8]) -> Option<(ControllerApi, i32)> {
 }
 
 fn tell(line: &str) {
-    // In one write: the node's log goes to the same file.
+    // Use a single write, because the node's log goes to the same file.
     let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
 }
 

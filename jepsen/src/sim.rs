@@ -1,16 +1,19 @@
-//! A cluster in one thread: the node's own replicas, logs, lifecycles and controller over simulated disks, time and links.
+//! A cluster in one thread: the real replicas, logs, lifecycles and controller, on simulated disks,
+//! time and links.
 //!
-//! - What runs is what the node runs: partitions with their drivers, storage and its recovery, the broker's life, decisions
-//!   and sessions of the controller, the metadata's state machine. Only the quorum is a model: one linear log, with
-//!   delays, changes of leaders, proposals that are lost or unclear, snapshots and nodes that are slow to follow.
-//! - A history is a plan of faults and client operations, drawn from a seed, and nothing else: the same plan is the same
-//!   history, step by step, and its trace hash says so.
-//! - After every step the invariants of ARCHITECTURE.md (R, M, S) and the rules that `check` names are checked; at the end
-//!   everything is healed and has to come together.
+//! - The simulator runs the node's own code: partitions with their drivers, storage and its
+//!   recovery, the broker's lifecycle, the controller's decisions and sessions, and the metadata's
+//!   state machine. Only the quorum is a model. It is one linear log with delays, leader changes,
+//!   lost or unclear proposals, snapshots, and nodes that are slow to follow.
+//! - A history is determined entirely by a plan of faults and client operations, which is drawn
+//!   from a seed. The same plan gives the same history step by step, as its trace hash confirms.
+//! - After every step, the simulator checks the invariants of ARCHITECTURE.md (R, M, S) and the
+//!   rules that `check` names. At the end it heals all faults, and the cluster has to converge.
 //! - `policy` makes the main topic of some histories a mirrored or a tiered one.
 //! - `disks` adds damage to the files, and plays the scrubber and the repair task.
-//! - Outside of it: full disks, and `groups`, `queues`, `transactions` and the object store (`tiering`), which have simulators of their own.
-//! - A plan that fails is cut down to the shortest list of events that was found to fail.
+//! - Full disks are not simulated. `groups`, `queues`, `transactions` and the object store
+//!   (`tiering`) have their own simulators.
+//! - A failing plan is shrunk to the shortest list of events that was found to fail.
 
 mod act;
 mod call;
@@ -69,7 +72,8 @@ mod tests {
     use super::simulated::Simulated;
     use super::*;
 
-    /// R12. The follower joined the ISR between moving its start back and reporting the hole.
+    /// R12. In these seeds, a follower could join the ISR between moving its log start back and
+    /// reporting the hole.
     #[test]
     fn a_follower_that_copies_records_again_joins_the_isr_only_with_them() {
         for seed in [1059, 1069] {

@@ -1,7 +1,9 @@
-//! What a compacted topic must hold: the latest record of each key, and the last batch of its producer.
+//! The rules for a compacted topic, which must hold the latest record of each key and the last
+//! batch of its producer.
 //!
-//! Pure, for simulated nodes and for real ones. One idempotent producer writes a record at a time, and sends it again until it
-//! is acknowledged. Others, whose records need not be acknowledged, keep the cleaner busy and leave records that are not committed.
+//! Pure, and used for both simulated and real nodes. One idempotent producer writes one record at a
+//! time, and resends it until it is acknowledged. Other producers, whose records need not be
+//! acknowledged, keep the cleaner busy and leave uncommitted records.
 
 use std::collections::BTreeMap;
 
@@ -14,17 +16,17 @@ use crate::rng::Rng;
 /// Bytes that the records of a batch may have.
 const RECORDS_BYTES_MAX: usize = 1 << 20;
 
-/// A key's latest record: its offset, and its value; without one the key is deleted.
+/// A key's latest record: its offset and its value. A missing value deletes the key.
 type Latest = (i64, Option<String>);
 
-/// What the producer of a compacted topic knows.
+/// The state of a compacted topic's producer.
 #[derive(Debug)]
 pub(crate) struct Table {
     id: ProducerId,
     epoch: ProducerEpoch,
     /// How many keys there are. The fewer, the sooner a record is superseded.
     keys: u64,
-    /// Of the next batch, or of the one without an answer.
+    /// The sequence number of the next batch, or of the unanswered one.
     sequence: i32,
     pending: Option<Pending>,
     acknowledged: BTreeMap<u64, Latest>,
@@ -51,7 +53,7 @@ impl Table {
         }
     }
 
-    /// What the producer sends: the same until it is acknowledged.
+    /// The batch to send. It stays the same until it is acknowledged.
     pub(crate) fn batch(&mut self, now: WallMillis, rng: &mut Rng) -> &[u8] {
         let stamp = ProducerStamp {
             id: self.id,
@@ -67,7 +69,7 @@ impl Table {
         &pending.batch
     }
 
-    /// The batch is in the log, at this offset.
+    /// Records that the batch was acknowledged at this offset.
     pub(crate) fn acknowledged(&mut self, offset: i64) {
         if let Some(Pending { key, value, .. }) = self.pending.take() {
             self.acknowledged.insert(key, (offset, value));
@@ -75,17 +77,17 @@ impl Table {
         }
     }
 
-    /// The partition may forget the producer. The cleaner then need not keep its last batch.
+    /// Allows the partition to forget the producer. The cleaner then need not keep its last batch.
     pub(crate) fn allow_expiry(&mut self) {
         self.may_expire = true;
     }
 
-    /// Whether any log has to hold something.
+    /// Whether any record was acknowledged, so that the logs must hold something.
     pub(crate) fn has_acknowledged(&self) -> bool {
         !self.acknowledged.is_empty()
     }
 
-    /// What a log, as its segments hold it, lacks.
+    /// Checks a log, given as the bytes of its segments. The error says what the log lacks.
     pub(crate) fn check(&self, log: &[u8]) -> Result<(), String> {
         let mut found: BTreeMap<u64, Latest> = BTreeMap::new();
         let mut last = None;
@@ -123,7 +125,7 @@ impl Table {
     }
 }
 
-/// A record of another producer, for one of so many keys; `name` is unique.
+/// A record of another producer, for one of `keys` keys. `name` must be unique.
 pub(crate) fn by_another((name, keys): (&str, u64), now: WallMillis, rng: &mut Rng) -> Vec<u8> {
     let (key, value) = draw((name, keys), rng);
     record(None, now, key, value.as_deref())
@@ -161,7 +163,7 @@ mod tests {
 
     const KEYS: u64 = 4;
 
-    /// A table whose producer has written three records, and what it has sent.
+    /// A table whose producer has written three records, and the batches that it sent.
     fn written() -> (Table, Vec<Vec<u8>>) {
         let id = ProducerId::from_wire(7).unwrap();
         let mut table = Table::new(id, ProducerEpoch::ZERO, KEYS);

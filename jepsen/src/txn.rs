@@ -1,7 +1,7 @@
 //! The clients of the transactional workloads: [`mix`] is judged by [`w3`](crate::w3), [`copy`] by [`w4`](crate::w4).
 //!
-//! - They speak through the crate `kafka-protocol`, in the versions that each transaction version needs, and know the
-//!   cluster only through a [`Run`]. Any Kafka broker will do for them.
+//! - They use the crate `kafka-protocol`, with the request versions that each transaction version
+//!   needs. They know the cluster only through a [`Run`], so they work with any Kafka broker.
 //! - A transaction is `ok` if its commit was acknowledged, `fail` if no commit can have taken effect, and `info` otherwise.
 //! - An error code that no fault explains is a problem of the run.
 
@@ -37,19 +37,19 @@ pub const CONFIG: [&str; 9] = [
 /// A client found the coordinator of its transactional id on another node than before.
 pub const COORDINATOR_MOVE: &str = "moves of a transaction coordinator";
 
-/// What clients need of the run that they are a part of. All of them run on one thread.
+/// The interface through which clients use their run. All clients run on one thread.
 pub trait Run: Debug {
     /// The topic whose partitions are the keys.
     fn topic(&self) -> (&'static str, Uuid);
-    /// Who leads a key in which leader epoch, as far as is known.
+    /// A key's leader and leader epoch, as far as they are known.
     fn leader(&self, key: Key) -> Option<(i32, i32)>;
-    /// A leader did not answer, or is none any more.
+    /// Reports that a leader did not answer, or is no longer the leader.
     fn doubt_leaders(&self);
-    /// One node after the other.
+    /// Returns the cluster's nodes in round-robin order.
     fn any_node(&self) -> i32;
     /// Where a node listens.
     fn address(&self, node: i32) -> Option<SocketAddr>;
-    /// The time for a record.
+    /// The timestamp for a record.
     fn wall(&self) -> WallMillis;
     /// A value that nobody has sent yet.
     fn next_value(&self) -> Value;
@@ -57,13 +57,13 @@ pub trait Run: Debug {
     fn record(&self, process: u64, kind: Kind, action: Action, notes: Vec<Note>);
     /// The index of the history's next event.
     fn next_index(&self) -> Index;
-    /// A produce request has gone out to a node; or it is answered, or given up.
+    /// Reports that a produce request to a node is in flight, or that it was answered or abandoned.
     fn producing(&self, node: i32, key: Key, is_under_way: bool);
     /// A record was acknowledged.
     fn acknowledged(&self, key: Key, offset: Offset);
-    /// Something happened that a run counts.
+    /// Counts an event.
     fn meet(&self, event: &'static str);
-    /// A promise is broken that the history does not show.
+    /// Reports a violation that the history does not show.
     fn problem(&self, problem: String);
 }
 
@@ -72,6 +72,6 @@ pub trait Run: Debug {
 pub struct Thread {
     /// Its number, and that of its first process.
     pub number: u64,
-    /// How many there are: the step to the number of its next process.
+    /// The number of threads, which is also the difference between its successive process numbers.
     pub count: u64,
 }

@@ -1,13 +1,15 @@
 //! The checker of the log workload (w1): from a history to a verdict.
 //!
-//! Pure: the same history gives the same [`Verdict`]. The names of the anomalies and what counts as evidence are those
-//! of Jepsen's Kafka workload, so that two checkers can be compared on one file; `phantom` and `future-read` are our
-//! own, since that one throws on the first and allows the second.
+//! Pure: the same history gives the same [`Verdict`]. The names of the anomalies and the rules of
+//! evidence are those of Jepsen's Kafka workload, so that both checkers can be compared on one
+//! file. Only `phantom` and `future-read` are our own, because Jepsen's checker throws on the first
+//! and allows the second.
 //!
-//! - The order of a key's values comes from what was seen: polls of any outcome, and sends that must have committed.
-//!   Holes (markers, aborted records) are squeezed out: a value's *rank* counts the offsets that hold a value.
-//! - A key with two values at one offset has no order. What needs one (skips, cycles) is not judged there,
-//!   and the verdict names the key.
+//! - The order of a key's values comes from polls of any outcome, and from sends that must have
+//!   committed. Gaps (markers, aborted records) are ignored: a value's *rank* counts only the
+//!   offsets that hold a value.
+//! - A key with two values at one offset has no order. The checks that need an order (skips,
+//!   cycles) leave that key out, and the verdict names it.
 //! - Time is O(n log n) in the micro-operations; nothing depends on how large an offset is.
 
 mod anomaly;
@@ -35,7 +37,7 @@ pub fn check(history: &History, rules: Rules) -> Verdict {
     check_with(history, rules, |_| Vec::new())
 }
 
-/// Judges a history of a workload that promises more than this one.
+/// Judges a history of a workload with further guarantees, whose anomalies `find_more` returns.
 pub(crate) fn check_with(
     history: &History,
     rules: Rules,
@@ -56,7 +58,7 @@ pub(crate) fn check_with(
 /// Reads and judges a file; the verdict prints itself for people, and as JSON with [`Verdict::write_json`].
 ///
 /// # Errors
-/// The first line that is no operation or contradicts an earlier one: then there is no history to judge.
+/// A line is not an operation, or contradicts an earlier one, so there is no history to judge.
 pub fn check_file(path: &Path, rules: Rules) -> Result<Verdict, ReadError> {
     History::read(path).map(|history| check(&history, rules))
 }

@@ -1,8 +1,10 @@
-//! The checker of the transactional workload (w3): all that [`w1`] asks, and what transactions promise.
+//! The checker of the transactional workload (w3). It checks all of [`w1`]'s rules, and the
+//! guarantees of transactions.
 //!
 //! Pure. An operation with the verb `txn` is one transaction, and every poll is `read_committed`.
 //!
-//! - C3: nothing of a transaction is read before it asks to commit or if it fails, and in the end all of it or nothing.
+//! - C3: no value of a transaction is read before it asks to commit, or if it fails. In the end,
+//!   either all its values are read or none.
 //! - C4: a producer that was fenced does not commit.
 //! - R7: the last stable offset stays before open transactions, never goes back, and reaches the log's end (`stable`).
 //! - A history without commits, aborts, fencings and timeouts in both transaction versions proves nothing.
@@ -39,7 +41,7 @@ pub fn check(history: &History) -> Verdict {
     verdict.lacking(first_missing(history, wanted.as_flattened()))
 }
 
-/// How the transactions of a history ended, as far as they had written something.
+/// Counts how the history's transactions ended. Only those that wrote something are counted.
 pub fn events(history: &History) -> BTreeMap<&'static str, u64> {
     let mut events = BTreeMap::new();
     for event in history.attempts().iter().filter_map(event) {
@@ -74,7 +76,7 @@ pub(crate) fn first_missing(history: &History, wanted: &[&'static str]) -> Optio
     wanted.find(|event| !events.contains_key(event))
 }
 
-/// What is wrong beyond the anomalies of the log workload.
+/// Finds the anomalies that the log workload does not check.
 pub(crate) fn find(facts: &Facts<'_>, history: &History) -> Vec<Anomaly> {
     let accounts: Vec<_> = facts.attempts.iter().map(Account::of).collect();
     let mut found = cycle::of_reads(facts);
@@ -92,8 +94,8 @@ pub(crate) fn find(facts: &Facts<'_>, history: &History) -> Vec<Anomaly> {
     found
 }
 
-/// What the log workload lets pass: an aborted value that only failed operations read, and one that another client read
-/// before its commit was asked for.
+/// Finds two reads that the log workload allows: an aborted value that only failed operations read,
+/// and a value that another client read before its commit was requested.
 fn uncommitted_read(
     facts: &Facts<'_>,
     accounts: &[Option<Account>],

@@ -1,11 +1,12 @@
-//! The checker of the copy workload (w4): all that [`w3`] asks of transactions, and that each level copies exactly once.
+//! The checker of the copy workload (w4). It checks all of [`w3`]'s rules for transactions, and
+//! that each level copies exactly once.
 //!
-//! Pure. The history names the keys of the source and of each level ([`Levels`]). Every send has a value of its own, which
-//! tells its [`origin`]: the value of the source record that it is a copy of.
+//! Pure. The history names the keys of the source and of each level ([`Levels`]). Every send has a
+//! unique value, which encodes its [`origin`]: the value of the source record that it is a copy of.
 //!
 //! - Each level holds the origins of the level before, each once. So the last one holds those of the source.
 //! - Copies from one partition to one partition keep their order.
-//! - No offset is consumed by two committed transactions, be it that of a marker.
+//! - No offset is consumed by two committed transactions, not even that of a marker.
 //! - A history without commits, aborts and fencings in both transaction versions, or without a stale member, proves nothing.
 
 #[cfg(test)]
@@ -19,7 +20,7 @@ use crate::w1::value::records;
 use crate::w1::{self, Anomaly, Class, Evidence, Rules, Verdict};
 use crate::w3::{self, Account};
 
-/// The values of the source are below this; a copy has its origin in the digits below.
+/// The source's values are below this limit. A copy's value modulo this limit is its origin.
 const ORIGIN_END: i64 = 100_000_000;
 
 /// The value of the source record that a value stems from.
@@ -37,7 +38,7 @@ pub fn copy_of(original: Value, unused: Value) -> Value {
 pub struct Levels(pub Vec<Vec<Key>>);
 
 impl Levels {
-    /// Those that a history names; none if it is of another workload.
+    /// The levels that a history names, or `None` if it belongs to another workload.
     pub fn of(history: &History) -> Option<Self> {
         let mut attempts = history.attempts().iter();
         let levels = attempts.find_map(|attempt| match &attempt.action {
@@ -87,7 +88,7 @@ pub fn check(history: &History) -> Verdict {
         .lacking(w3::first_missing(history, &wanted))
 }
 
-/// What was read of some keys, key by key in the order of the logs.
+/// The values that were read from these keys, key by key in the order of the logs.
 fn read<'a>(facts: &'a Facts<'_>, keys: &'a [Key]) -> impl Iterator<Item = &'a ValueFacts> {
     let logs = keys.iter().filter_map(|key| facts.logs.get(key));
     let values = logs
@@ -96,7 +97,8 @@ fn read<'a>(facts: &'a Facts<'_>, keys: &'a [Key]) -> impl Iterator<Item = &'a V
     values.filter(|value| value.read_by_ok.is_some())
 }
 
-/// One level against the one before. What that one has twice is its own fault, and counts once here.
+/// Compares one level with the previous one. A duplicate in the previous level is that level's
+/// fault, and counts only once here.
 fn compare(facts: &Facts<'_>, input: &[Key], output: &[Key]) -> Vec<Anomaly> {
     let mut originals: HashMap<Value, &ValueFacts> = HashMap::new();
     for value in read(facts, input) {
@@ -108,7 +110,7 @@ fn compare(facts: &Facts<'_>, input: &[Key], output: &[Key]) -> Vec<Anomaly> {
         found.push(records(facts, class, value, &writers));
     };
     let mut copies: HashMap<Value, &ValueFacts> = HashMap::new();
-    // By input and output partition: the last copy, and where its original stands.
+    // By input and output partition: the last copy, and the offset of its original.
     let mut last = HashMap::new();
     for copy in read(facts, output) {
         let Some(original) = originals.get(&origin(copy.value)) else {

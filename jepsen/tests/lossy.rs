@@ -22,7 +22,7 @@ impl Lab {
         self.dir.path().join("live").join(name)
     }
 
-    /// Opens the disk, which is what a power cut leaves.
+    /// Opens the disk in the state that a power cut leaves.
     fn power_on(&self) -> LossyDisk {
         LossyDisk::open(&self.live(""), &self.dir.path().join("durable")).unwrap()
     }

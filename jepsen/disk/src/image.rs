@@ -1,7 +1,7 @@
-//! The two images of a [`SimDisk`](super::SimDisk) and what a power cut makes of them.
+//! The live and durable images of a [`SimDisk`](super::SimDisk), and how a power cut changes them.
 //!
-//! Inodes and names fail apart: a synced file without a durable name is gone after a power cut, and
-//! a durable name can lead to a file whose bytes never arrived.
+//! Inodes and names are lost independently. A synced file without a durable name is gone after a
+//! power cut, and a durable name can lead to a file whose bytes never reached the disk.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ const SECTOR: usize = 512;
 pub(super) struct Inode {
     pub(super) live: Vec<u8>,
     pub(super) durable: Vec<u8>,
-    /// Since the last sync, in order.
+    /// The writes since the last sync, in order.
     pub(super) pending: Vec<WriteOp>,
 }
 
@@ -98,7 +98,7 @@ fn apply_write(content: &mut Vec<u8>, op: &WriteOp) {
     }
 }
 
-/// The pieces of a write that arrive when the power goes during it.
+/// Returns the pieces of a write that reach the disk if the power fails during it.
 fn tear(op: &WriteOp, rng: &mut Rng) -> Vec<WriteOp> {
     let WriteOp::Write { start, bytes } = op else {
         return vec![op.clone()];

@@ -1,12 +1,12 @@
-//! A disk in memory that forgets what was not synced.
+//! An in-memory disk that loses unsynced changes in a power cut.
 //!
-//! It keeps two images. The live one is what running processes see. The durable one is what a
-//! power cut leaves for certain: a file's bytes get there by a sync of the file, names by a sync of
-//! their directory, and nothing else does. [`SimDisk::crash`] restarts from the durable image plus
-//! a random subset of what was pending, each piece whole, absent or torn.
+//! The disk keeps two images. Running processes see the live image. The durable image is certain to
+//! survive a power cut: a file's bytes enter it only by a sync of the file, and names only by a
+//! sync of their directory. [`SimDisk::crash`] restarts from the durable image plus a random subset
+//! of the pending changes, each of which is whole, absent or torn.
 //!
-//! - A handle belongs to one boot. After a crash or a kill the old handles answer with an error, as
-//!   the dead process they belong to can do nothing any more.
+//! - A handle belongs to one boot. After a crash or a kill the old handles return errors, because
+//!   the process that owned them is dead.
 //! - Everything random comes from the seed given to `crash`.
 
 #![allow(
@@ -58,7 +58,7 @@ struct Faults {
     is_next_start_failing: bool,
     /// Bytes by which files may still grow.
     space_left: Option<u64>,
-    /// Calls that may still open something.
+    /// The number of calls that may still open a file or directory.
     opens_left: Option<u64>,
     before_write: Option<Hook>,
     before_read: Option<Hook>,
@@ -67,11 +67,11 @@ struct Faults {
     are_writes_refused: bool,
     are_cuts_refused: bool,
     are_reads_failing: bool,
-    /// Changes until the power goes, and the seed of what it leaves.
+    /// The number of changes until the power fails, and the seed for that power cut.
     crash_in: Option<(u64, u64)>,
 }
 
-/// What happens elsewhere while a call is under way.
+/// Code that runs during a call, to simulate concurrent activity.
 struct Hook(Box<dyn FnOnce() + Send>);
 
 impl std::fmt::Debug for Hook {
@@ -80,7 +80,7 @@ impl std::fmt::Debug for Hook {
     }
 }
 
-/// What happened on the disk so far. A test that shows a zero where it expected faults shows little.
+/// Counts of the disk's events. Tests use them to check that the expected faults really happened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskCounts {
     /// Writes to files.
@@ -95,7 +95,7 @@ pub struct DiskCounts {
     pub crashes: u64,
     /// Pending writes and names that a power cut dropped whole.
     pub lost: u64,
-    /// Pending writes that a power cut cut through.
+    /// Pending writes that a power cut applied only in part.
     pub torn: u64,
 }
 
@@ -120,18 +120,19 @@ impl SimDisk {
         self.0.released.notify_all();
     }
 
-    /// A power cut in the middle of things: after so many more changes (writes, syncs, names), the
-    /// last of which may be cut through itself. A crash or a kill before that calls it off.
+    /// Schedules a power cut after `changes` more changes (writes, syncs, names). The last change
+    /// may itself be torn. An earlier crash or kill cancels the power cut.
     pub fn crash_in(&self, changes: u64, seed: u64) {
         self.lock().faults.crash_in = Some((changes, seed));
     }
 
-    /// Calls off a power cut that was to come.
+    /// Cancels a scheduled power cut.
     pub fn call_off_crash(&self) {
         self.lock().faults.crash_in = None;
     }
 
-    /// A process ends without the power going: handles die, the live image stays.
+    /// Simulates the death of the process without a power cut. Its handles become invalid, and the
+    /// live image is kept.
     pub fn kill(&self) {
         let mut state = self.lock();
         state.boot += 1;
@@ -154,23 +155,25 @@ impl SimDisk {
         self.lock().faults.space_left = bytes;
     }
 
-    /// Every write answers "no space left", also one over bytes that are there: what a full file system does that copies on
-    /// write.
+    /// Makes every write fail with "no space left", even an overwrite of existing bytes, as a full
+    /// copy-on-write file system does.
     pub fn refuse_writes(&self, are_refused: bool) {
         self.lock().faults.are_writes_refused = are_refused;
     }
 
-    /// No file can be made shorter for want of space: that, too, takes some where nothing is written over.
+    /// Makes truncation fail with "no space left". On a copy-on-write file system, even shortening
+    /// a file needs space.
     pub fn refuse_cuts(&self, are_refused: bool) {
         self.lock().faults.are_cuts_refused = are_refused;
     }
 
-    /// While `spent`, nothing can be opened, as by a process that has all the descriptors that it may have.
+    /// While `spent` is set, every open fails, as in a process that has reached its limit of file
+    /// descriptors.
     pub fn spend_descriptors(&self, spent: bool) {
         self.lock().faults.opens_left = spent.then_some(0);
     }
 
-    /// The same after so many more calls that open something.
+    /// Runs out of file descriptors after `opens` more calls that open a file or directory.
     pub fn spend_descriptors_after(&self, opens: u64) {
         self.lock().faults.opens_left = Some(opens);
     }
@@ -206,7 +209,7 @@ impl SimDisk {
         self.0.released.notify_all();
     }
 
-    /// What happened so far.
+    /// The event counts so far.
     pub fn counts(&self) -> DiskCounts {
         self.lock().counts
     }
@@ -222,7 +225,7 @@ impl SimDisk {
             .map(|inode| inode.live.clone())
     }
 
-    /// Puts a file in place, durable at once: damage for a test to find.
+    /// Creates a file that is durable at once, so that a test can plant damage.
     pub fn plant(&self, path: &Path, bytes: Vec<u8>) {
         let mut state = self.lock();
         let id = state.image.new_inode();
@@ -235,7 +238,7 @@ impl SimDisk {
         state.image.names.plant(path, id);
     }
 
-    /// Changes a file's bytes behind the back of those who have it open. The file is durable afterwards.
+    /// Changes a file's bytes, even while the file is open. The file is durable afterwards.
     pub fn corrupt(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
         let image = &mut self.lock().image;
         let id = image.names.find(path);
@@ -246,7 +249,8 @@ impl SimDisk {
         }
     }
 
-    /// Removes a file, or a directory with its files, durably at once. Those who have a file open can still use it.
+    /// Removes a file, or a directory with its files, durably and at once. Open handles remain
+    /// usable.
     pub fn lose(&self, path: &Path) {
         self.lock().image.names.lose(path);
     }
@@ -280,7 +284,8 @@ impl State {
         self.counts.torn += torn;
     }
 
-    /// Counts a change down; an error if the power went with it.
+    /// Counts one change towards a scheduled power cut. Returns an error if the power cut happens
+    /// now.
     fn change(&mut self) -> io::Result<()> {
         match &mut self.faults.crash_in {
             None => Ok(()),
@@ -322,7 +327,7 @@ impl SimFs {
         }
     }
 
-    /// The state for a call that takes a descriptor.
+    /// Locks the state for a call that needs a file descriptor. Fails if none is left.
     fn state_to_open(&self) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.state()?;
         match &mut state.faults.opens_left {
@@ -333,7 +338,8 @@ impl SimFs {
         Ok(state)
     }
 
-    /// The state once syncs are not held, or an error when this sync is one that fails.
+    /// Waits until syncs are no longer held, and locks the state. Returns an error if this sync is
+    /// meant to fail.
     fn state_for_sync(&self) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.state()?;
         while state.faults.are_syncs_held {
@@ -492,7 +498,7 @@ impl SimFile {
         })
     }
 
-    /// Writes `bytes`, or as many as there is space for; like a short write, it says how many.
+    /// Writes `bytes`, or as many as fit. Returns the number written, like a short write.
     pub fn write_some_at(&self, position: u64, bytes: &[u8]) -> io::Result<usize> {
         self.run_hook(|faults| faults.before_write.take())?;
         let mut state = self.fs.state()?;
@@ -525,7 +531,7 @@ impl SimFile {
         Ok(count)
     }
 
-    /// Cuts or grows the file.
+    /// Truncates or extends the file.
     pub fn set_size(&self, size: u64) -> io::Result<()> {
         let mut state = self.fs.state()?;
         let are_cuts_refused = state.faults.are_cuts_refused;
@@ -542,7 +548,7 @@ impl SimFile {
         state.change()
     }
 
-    /// Without the lock: a hook may use the disk.
+    /// Runs the hook without holding the lock, because the hook may use the disk.
     fn run_hook(&self, take: fn(&mut Faults) -> Option<Hook>) -> io::Result<()> {
         let hook = take(&mut self.fs.state()?.faults);
         if let Some(Hook(hook)) = hook {

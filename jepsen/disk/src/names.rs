@@ -1,7 +1,8 @@
-//! Which names lead to which files and directories, and what a power cut makes of it.
+//! The names of files and directories, and how a power cut changes them.
 //!
-//! - A directory is a thing of its own: it gets another name in one step, with all that is in it.
-//! - Directories are durable when made: losing one is not what these tests are about. One that was removed may be back.
+//! - A directory has its own identity, so a rename moves it with all its contents in one step.
+//! - A new directory is durable at once, because these tests are not about losing one. A removed
+//!   directory may reappear after a power cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -32,7 +33,7 @@ struct Tree {
 pub(super) struct Names {
     live: Tree,
     durable: Tree,
-    /// Since the last syncs of their directories, in order.
+    /// The changes since the last sync of their directories, in order.
     pending: Vec<NameOp>,
     last_dir: u64,
 }
@@ -57,13 +58,13 @@ impl Tree {
                 let moved = self.dirs.keys().filter(|dir| dir.starts_with(from));
                 for dir in moved.cloned().collect::<Vec<_>>() {
                     if let (Some(id), Ok(rest)) = (self.dirs.remove(&dir), dir.strip_prefix(from)) {
-                        // `join` of nothing would add a slash.
+                        // `join` with an empty path would add a slash.
                         let name = to.components().chain(rest.components()).collect();
                         self.dirs.insert(name, id);
                     }
                 }
             }
-            // It may have its former name, if the move was lost.
+            // Match by id, because the directory still has its former name if a move was lost.
             NameOp::RemoveDir { dir, .. } => {
                 self.dirs.retain(|_, id| id != dir);
                 self.files.retain(|(of, _), _| of != dir);
@@ -71,7 +72,8 @@ impl Tree {
         }
     }
 
-    /// An operation whose predecessor was lost may find another file under its name: that one stays.
+    /// Removes the name only if it leads to `inode`. If an earlier operation was lost, the name may
+    /// belong to another file, which must stay.
     fn remove(&mut self, at: &Place, inode: u64) {
         if self.files.get(at) == Some(&inode) {
             self.files.remove(at);
@@ -80,7 +82,7 @@ impl Tree {
 }
 
 impl NameOp {
-    /// Whether a sync of a directory makes it durable.
+    /// Whether a sync of the given directory makes this operation durable.
     fn is_in(&self, path: &Path, dir: u64) -> bool {
         match self {
             Self::Link { at, .. } | Self::Unlink { at, .. } => at.0 == dir,
@@ -90,7 +92,7 @@ impl NameOp {
         }
     }
 
-    /// Whether it gives a directory's name up, or gives it to another one.
+    /// Whether this operation frees the directory name `path`, or gives it to another directory.
     fn concerns_dir(&self, path: &Path) -> bool {
         match self {
             Self::MoveDir { from, to } => from == path || to == path,
@@ -128,7 +130,7 @@ impl Names {
             if self.live.dirs.contains_key(dir) {
                 continue;
             }
-            // No file system makes a directory durable before what gave up its name.
+            // No file system makes a directory durable before the operation that freed its name.
             self.settle_name(dir);
             self.last_dir += 1;
             self.live.dirs.insert(dir.to_owned(), self.last_dir);
@@ -157,7 +159,7 @@ impl Names {
         for op in &settled {
             self.durable.apply(op);
             if let NameOp::RemoveDir { dir, .. } = op {
-                // Names in a directory that is gone for good.
+                // Drop the pending names in this directory, whose removal is now durable.
                 self.pending.retain(|op| {
                     !matches!(op, NameOp::Link { at, .. } | NameOp::Unlink { at, .. } if at.0 == *dir)
                 });
@@ -194,7 +196,7 @@ impl Names {
         self.pending.push(op);
     }
 
-    /// A name that is durable at once.
+    /// Adds a name that is durable at once.
     pub(super) fn plant(&mut self, path: &Path, inode: u64) {
         self.create_dir_all(parent(path));
         if let Some(at) = self.live.place(path) {

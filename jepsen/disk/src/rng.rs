@@ -1,4 +1,4 @@
-//! Randomness that a seed repeats: every random choice of a test comes from one of these.
+//! Seeded randomness, so that every random choice of a test can be reproduced.
 
 /// A `SplitMix64` generator: small, fast, and the same on every platform and version.
 #[derive(Clone, Debug)]
@@ -34,7 +34,8 @@ impl Rng {
         self.below(100) < percent
     }
 
-    /// A generator of its own, so that one part's choices do not depend on how many another made.
+    /// Returns an independent generator, so that one component's choices do not depend on how many
+    /// choices another has made.
     #[must_use]
     pub fn fork(&mut self) -> Self {
         Self(self.next_u64())

@@ -1,4 +1,4 @@
-//! What the disk in memory promises, and what it must forget.
+//! Tests of what the in-memory disk must keep and what it must lose.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -137,7 +137,7 @@ fn the_power_can_go_in_the_middle_of_things() {
     }
 }
 
-/// What is in a directory goes with it, whether or not a power cut finds the new name on the disk.
+/// A directory keeps its contents, whether or not its new name survives the power cut.
 #[test]
 fn a_directory_has_one_of_its_names_with_all_that_is_in_it() {
     let (old, new) = (Path::new("/d/old"), Path::new("/d/new"));
@@ -162,7 +162,7 @@ fn a_directory_has_one_of_its_names_with_all_that_is_in_it() {
     assert_eq!(seen.len(), 2);
 }
 
-/// A directory that is made anew under a name never finds what the one before had.
+/// A new directory never has the contents of an earlier directory of the same name.
 #[test]
 fn a_directory_made_anew_is_empty_after_a_power_cut() {
     let (old, new) = (Path::new("/d/old"), Path::new("/d/new"));

@@ -289,7 +289,7 @@ fn setting(text: &str) -> Result<String, &'static str> {
 
 fn a_seed() -> u64 {
     let now = ottla::clock::wall().as_millis();
-    // The milliseconds of some weeks: short enough to type.
+    // Keep only the last ten digits, so that the seed is short enough to type.
     u64::try_from(now).unwrap_or_default() % 10_000_000_000
 }
 
@@ -297,7 +297,7 @@ fn print(text: &impl std::fmt::Display) -> anyhow::Result<()> {
     write!(io::stdout().lock(), "{text}").context("print")
 }
 
-/// Prints a judgement; whether it is good is the exit code.
+/// Prints a verdict and returns the matching exit code.
 fn tell(text: &impl std::fmt::Display, is_valid: bool) -> anyhow::Result<ExitCode> {
     print(text)?;
     Ok(ExitCode::from(if is_valid { VALID } else { INVALID }))
@@ -345,7 +345,7 @@ fn simulate(
     arguments: &SimArguments,
     run: fn(&sim::Options) -> sim::Report,
 ) -> anyhow::Result<ExitCode> {
-    // What the simulated nodes log, for whoever looks into one seed.
+    // Show the simulated nodes' logs, which helps to debug a single seed.
     if std::env::var_os("OTTLA_LOG").is_some() {
         ottla::telemetry::start()?;
     }
@@ -405,7 +405,7 @@ impl DiskArguments {
 
 fn main() -> ExitCode {
     run(Arguments::parse().command).unwrap_or_else(|error| {
-        // There is nobody to tell that nobody can be told.
+        // If stderr fails, there is nowhere left to report the error.
         let _ = writeln!(io::stderr().lock(), "ottla-fault: {error:#}");
         ExitCode::from(NOT_RUN)
     })

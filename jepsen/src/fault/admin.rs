@@ -1,4 +1,5 @@
-//! What an operator asks of the cluster: moves, elections, feature levels, nodes that leave. Each request is sent once.
+//! Administrative requests: moves, elections, feature levels and decommissions. Each request is
+//! sent only once.
 
 use std::path::Path;
 
@@ -26,7 +27,7 @@ use super::topic::{ADMIN_WITHIN, ANSWER_WITHIN, DATA_WITHIN, accepted, millis};
 /// Kafka's codes for the kinds of feature updates.
 const UPGRADE: i8 = 1;
 const UNSAFE_DOWNGRADE: i8 = 3;
-/// Kafka's codes for the configs of a broker, and for what is done to one.
+/// Kafka's codes for the broker resource type and for the operations on a setting.
 const BROKER: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -104,12 +105,12 @@ impl Shared {
         accepted(Some(answer.decode().map_err(Trouble::Call)?.error_code))
     }
 
-    /// What `ottla broker decommission` sends.
+    /// Sends the same request as `ottla broker decommission`.
     pub(super) async fn decommission(&self, node: i32) -> Result<(), Trouble> {
         self.set_assignments(node, Some("none")).await
     }
 
-    /// What `ottla broker recommission` sends.
+    /// Sends the same request as `ottla broker recommission`.
     pub(super) async fn recommission(&self, node: i32) -> Result<(), Trouble> {
         self.set_assignments(node, None).await
     }

@@ -1,10 +1,11 @@
 //! Checks the invariants of a running cluster. Clients notice a broken one only if the right nodes fail right after it.
 //!
 //! - The metadata log is read from the nodes' disks, and each entry is checked ([`metadata`]).
-//! - R4: a replica in the ISR or ELR has every record that a client saw acknowledged or has read. Each node is asked for the
-//!   offset behind the last of them. What is known here of the metadata is a little old, so a replica that lacks the offset
-//!   is only a suspect at first: it is a problem once the log shows that the replica was eligible from before the question
-//!   until after the answer.
+//! - R4: a replica in the ISR or ELR has every record that a client saw acknowledged or has read.
+//!   The audit asks each node for the offset after the last such record. The audit's metadata lag a
+//!   little, so a replica that lacks the offset is only a suspect at first. It becomes a problem
+//!   once the metadata log shows that the replica was eligible from before the request until after
+//!   the answer.
 //! - R6: a leader knows where its own epoch ends; followers and consumers truncate by such answers.
 
 mod metadata;
@@ -37,7 +38,7 @@ use quorum_log::QuorumLog;
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
-/// See the module.
+/// The state of the invariant checks during one run.
 #[derive(Debug)]
 pub(super) struct Audit {
     shared: Rc<Shared>,
@@ -51,14 +52,15 @@ pub(super) struct Audit {
 #[derive(Debug)]
 struct Suspect {
     lacked: i64,
-    /// The index from which on it had been eligible when it was asked.
+    /// The metadata index since which the replica had been eligible when the audit asked it.
     eligible_since: u64,
-    /// Where the longest metadata log ended after the answer: whatever was committed by then lies below.
+    /// The end of the longest metadata log after the answer. Every entry that was committed by then
+    /// is below this index.
     log_end: Option<u64>,
 }
 
 impl Audit {
-    /// Begins; it goes on for as long as `tasks` do.
+    /// Starts the audit, which runs until `tasks` is dropped.
     pub(super) fn start(
         shared: &Rc<Shared>,
         cluster: &Rc<RefCell<Cluster>>,
@@ -86,7 +88,7 @@ impl Audit {
         audit
     }
 
-    /// Reads the rest. Returns whether every committed entry was checked.
+    /// Reads the rest of the logs. Returns whether every committed entry was checked.
     pub(super) fn finish(self: Rc<Self>) -> bool {
         self.read_logs();
         !self.metadata.borrow().has_gap()
@@ -149,7 +151,7 @@ impl Audit {
     async fn watch_process(&self, node: BrokerId, address: SocketAddr) -> Result<(), CallError> {
         let mut connection = Connection::open(address, ANSWER_WITHIN).await?;
         loop {
-            // Until a new process is registered, the metadata speaks of the one before.
+            // Until a new process has registered, the metadata describe the previous process.
             let metadata = self
                 .metadata
                 .borrow()
@@ -225,7 +227,8 @@ impl Audit {
         Ok(())
     }
 
-    /// Only such answers count as checks: that a leader has its own records says little.
+    /// Only the answers of followers, or of a single node, count as checks. It proves little that a
+    /// leader has its own records.
     fn follows_or_is_alone(&self, node: BrokerId, partition: i32) -> bool {
         let leader = self
             .shared

@@ -1,4 +1,4 @@
-//! One connection to one node: a request goes out, its answer comes back. Nothing is sent twice.
+//! A connection to one node, with one request at a time. It never resends a request.
 
 use std::io;
 use std::marker::PhantomData;
@@ -35,14 +35,14 @@ pub(crate) enum CallError {
     Garbled(String),
 }
 
-/// An open connection. After an error it is of no use.
+/// An open connection. It is unusable after an error.
 #[derive(Debug)]
 pub(crate) struct Connection {
     stream: Link,
     next_id: i32,
 }
 
-/// The bytes of an answer; what is decoded borrows from them.
+/// The bytes of an answer. The decoded response borrows from them.
 #[derive(Debug)]
 pub(crate) struct Answer<R> {
     frame: Vec<u8>,
@@ -50,7 +50,6 @@ pub(crate) struct Answer<R> {
 }
 
 impl Connection {
-    /// Connects.
     pub(crate) async fn open(address: SocketAddr, within: Duration) -> Result<Self, CallError> {
         let stream = link::connect(address, within).await;
         stream.map(Self::over).map_err(CallError::Connect)
@@ -64,7 +63,7 @@ impl Connection {
         self.stream
     }
 
-    /// Whether the other side is there, as far as the system knows by now.
+    /// Whether the peer is still connected, as far as the kernel knows.
     pub(crate) fn is_open(&mut self) -> bool {
         link::is_open(&mut self.stream)
     }
@@ -78,7 +77,7 @@ impl Connection {
         self.call_telling(request, within, || {}).await
     }
 
-    /// The same, and calls `sent` when the request has gone out.
+    /// Like `call`, but also calls `sent` once the request has been written.
     pub(crate) async fn call_telling<R: Request>(
         &mut self,
         request: &R,
@@ -92,9 +91,9 @@ impl Connection {
         }
     }
 
-    /// Waits, while nothing is asked, until the connection is of no use.
+    /// Waits until the connection becomes unusable. No request may be in flight.
     pub(crate) async fn ended(&mut self) {
-        // Whatever comes now was not asked for.
+        // No request is in flight, so even incoming data makes the connection unusable.
         let _ = self.stream.read(&mut [0]).await;
     }
 
@@ -143,7 +142,7 @@ impl Connection {
 }
 
 impl<R: Request> Answer<R> {
-    /// What it says.
+    /// Decodes the response.
     pub(crate) fn decode(&self) -> Result<R::Response<'_>, CallError> {
         let version = R::API.served().max;
         let mut reader = Reader::new(&self.frame);

@@ -1,8 +1,8 @@
-//! The nodes of a run as real processes, and what can be done to them.
+//! The nodes of a run as real processes, and the operations on them.
 //!
 //! - A node's output goes to `node-N.log` of the run's directory, over all its restarts.
-//! - A node that ends without being killed is a finding, unless its disk was made to fail or it was decommissioned; it is
-//!   started again so that the run goes on.
+//! - A node that exits without being killed is a finding, unless its disk was made to fail or it
+//!   was decommissioned. The harness restarts it so that the run continues.
 //! - On a lossy disk a node that is killed keeps its page cache, and one that loses its power does not.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,8 @@ use super::plan::{Build, Disk};
 use crate::rng::Rng;
 use crate::{lossy, relay};
 
-/// What the nodes log: leaders' requests to the controller are aimed at.
+/// The nodes' log filter. It includes the leaders' `AlterPartition` requests, because faults are
+/// timed to hit them.
 const LOG_FILTER: &str = "info,openraft=off,ottla::broker::alter_partition=debug";
 /// The data directories on a node's disk: the first has the metadata log, too.
 const DATA: [&str; 2] = ["data", "more-data"];
@@ -51,7 +52,7 @@ pub(super) struct ClusterOptions {
     pub(super) lossy: Option<PathBuf>,
     /// Whether the nodes on lossy disks run behind a [`relay`].
     pub(super) has_relays: bool,
-    /// The library that has wall clocks jump.
+    /// The path of libfaketime, which makes wall clocks jump.
     pub(super) faketime: Option<PathBuf>,
     /// `KEY=VALUE` settings.
     pub(super) config: Vec<String>,
@@ -66,9 +67,9 @@ pub(super) struct ClusterOptions {
 #[derive(Debug)]
 pub(super) struct Cluster {
     options: ClusterOptions,
-    // Dropped in this order: processes, then what they live in.
+    // Fields are dropped in order, so the processes go before the network that they run in.
     nodes: BTreeMap<i32, Node>,
-    /// Ends of nodes that nobody asked for, or that went wrong, and log lines that tell of a bug.
+    /// Unexpected or failed exits of nodes, and log lines that indicate a bug.
     findings: Vec<String>,
     crashed: BTreeSet<BrokerEpoch>,
     /// Whether the spare node belongs to the cluster now.
@@ -89,9 +90,9 @@ struct Node {
     /// The flags of `node start`, if they do not follow from the options.
     flags: Option<Vec<String>>,
     is_paused: bool,
-    /// It was asked to stop.
+    /// Whether the harness has asked the node to stop.
     is_stopping: bool,
-    /// A sync may have failed: it may end, and is not used again.
+    /// Set if a sync may have failed. The process may then exit, and the harness does not reuse it.
     has_failed_disk: bool,
     /// The page cache of its last process is gone.
     has_lost_power: bool,
@@ -99,7 +100,7 @@ struct Node {
 }
 
 impl Cluster {
-    /// Makes the network and starts all nodes; whether they serve, clients find out.
+    /// Creates the network and starts all nodes, without waiting until they serve requests.
     pub(super) fn start(options: ClusterOptions) -> Result<Self> {
         let mut cluster = Self::prepare(options)?;
         for id in cluster.ids() {
@@ -164,7 +165,7 @@ impl Cluster {
         spare.copied().context("this run has no spare node")
     }
 
-    /// Chooses what a node runs from its next start on.
+    /// Selects the build that a node runs from its next start on.
     pub(super) fn install(&mut self, id: i32, build: Build) -> Result<()> {
         self.nodes.get_mut(&id).context("no such node")?.build = build;
         Ok(())
@@ -284,7 +285,7 @@ impl Cluster {
                 has_relay,
             )),
         };
-        // To a node, such a variable is a setting; the options of the run are all that counts.
+        // A node would read such a variable as a setting, but only the run's options may apply.
         for (name, _) in env::vars_os().filter(|(name, _)| is_setting(name)) {
             command.env_remove(name);
         }
@@ -294,7 +295,7 @@ impl Cluster {
             command.env("FAKETIME_TIMESTAMP_FILE", clock_file(&self.options.dir, id));
             // The file is read again in each second.
             command.env("FAKETIME_CACHE_DURATION", "0");
-            // Clocks that measure time go on: no machine has those jump.
+            // Leave monotonic clocks alone, because they do not jump on any real machine.
             command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         }
         let starting = self.network.starting();
@@ -302,7 +303,7 @@ impl Cluster {
             .stdin(Stdio::piped())
             .stdout(log.try_clone().context("share the log")?)
             .stderr(log)
-            // Ctrl-C is for the harness.
+            // A separate process group, so that Ctrl-C reaches only the harness.
             .process_group(0)
             .spawn()
             .with_context(|| format!("run {}", program.display()))?;
@@ -326,7 +327,7 @@ impl Cluster {
         node.is_paused = false;
         child.kill().context("kill a node")?;
         child.wait().context("wait for a node")?;
-        // One that was asked to stop may have got that far.
+        // A node that was asked to stop may have finished its clean shutdown before the kill.
         if !node.is_stopping {
             self.read_log(id)?;
             self.crashed.extend(self.epoch_of(id));
@@ -334,7 +335,7 @@ impl Cluster {
         Ok(self.guard.gone(&Made::Process(child.id()))?)
     }
 
-    /// Kills it, and its next process finds only what was synced.
+    /// Kills a node, so that its next process finds only the data that was synced.
     pub(super) fn cut_power(&mut self, id: i32) -> Result<()> {
         ensure!(self.options.lossy.is_some(), "this disk loses nothing");
         self.kill(id)?;
@@ -351,7 +352,7 @@ impl Cluster {
         self.signal(id, Signal::TERM, false)
     }
 
-    /// Whether a node is down. One that went down by itself is a finding.
+    /// Whether a node is down. An unexpected exit is recorded as a finding.
     pub(super) fn has_ended(&mut self, id: i32) -> Result<bool> {
         let node = self.nodes.get_mut(&id).context("no such node")?;
         let Some(child) = &mut node.child else {
@@ -364,9 +365,10 @@ impl Cluster {
         node.child = None;
         self.read_log(id)?;
         let node = self.nodes.get(&id).context("no such node")?;
-        // One that has just begun does not listen for signals yet, and has nothing to put in order.
+        // A process that has only just started has no signal handler yet, and nothing to clean up.
         let is_in_order = status.success() || status.signal() == Some(Signal::TERM.as_raw());
-        // A decommissioned node ends with 0, or with 1 if it learns of it while it starts.
+        // A decommissioned node exits with 0, or with 1 if it learns of the decommission at
+        // startup.
         let has_left = self.leaving == Some(id) && matches!(status.code(), Some(0 | 1));
         let may_end = node.has_failed_disk || has_left || node.log.had_no_room_to_start;
         if !(may_end || node.is_stopping && is_in_order) {
@@ -417,7 +419,7 @@ impl Cluster {
         Ok(fs::rename(backup_dir(dir, id), data_dir(dir, id))?)
     }
 
-    /// Gives a node's disk a fault; none: it works again.
+    /// Injects a fault into a node's disk. `None` clears the fault.
     pub(super) fn torment_disk(&mut self, id: i32, how: Option<Disk>) -> Result<()> {
         ensure!(self.options.lossy.is_some(), "this disk can't be tormented");
         let file = durable_dir(&self.options.dir, id).join("FAULTS");
@@ -437,24 +439,24 @@ impl Cluster {
             None => fs::remove_file(&file),
         };
         match done {
-            // A disk that was well, or is gone.
+            // The disk had no fault, or has been removed.
             Err(error) if how.is_none() && error.kind() == io::ErrorKind::NotFound => Ok(()),
             done => done.with_context(|| format!("change {}", file.display())),
         }
     }
 
-    /// Tells a node's relay what to do. That of its next process knows nothing of it.
+    /// Sends an order to a node's relay. The order does not survive a restart of the node.
     pub(super) fn order_relay(&self, id: i32, order: relay::Order) {
         let child = self.nodes.get(&id).and_then(|node| node.child.as_ref());
         if self.options.lossy.is_some()
             && let Some(mut stdin) = child.and_then(|child| child.stdin.as_ref())
         {
-            // It may just have ended.
+            // The process may have just exited.
             let _ = writeln!(stdin, "{}", order.name());
         }
     }
 
-    /// Has a node's wall clock show so many seconds more than it is, or less.
+    /// Sets a node's wall clock ahead by `seconds`, or behind if that is negative.
     pub(super) fn set_clock(&self, id: i32, seconds: i64) -> Result<()> {
         if self.options.faketime.is_none() {
             ensure!(seconds == 0, "the wall clocks of these nodes do not jump");
@@ -491,7 +493,7 @@ impl Cluster {
         &self.network
     }
 
-    /// Disks work again.
+    /// Clears the faults of all disks.
     pub(super) fn heal_disks(&mut self) -> Result<()> {
         if self.options.lossy.is_some() {
             for id in self.ids() {
@@ -501,7 +503,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Every node runs, none is paused, nothing is cut, disks work, wall clocks are right.
+    /// Undoes all faults: starts or resumes every node, and heals links, disks and wall clocks.
     pub(super) fn mend(&mut self) -> Result<()> {
         self.network.heal()?;
         self.heal_disks()?;
@@ -519,7 +521,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// What went wrong with nodes since the last call. Those that ended though nobody killed them run again.
+    /// Returns the findings since the last call, and restarts the nodes that exited unexpectedly.
     pub(super) fn take_findings(&mut self) -> Result<Vec<String>> {
         for id in self.ids() {
             self.read_log(id)?;
@@ -533,7 +535,8 @@ impl Cluster {
         Ok(std::mem::take(&mut self.findings))
     }
 
-    /// What a node that ended has written last, if one did.
+    /// If a node has exited, returns a message with the first error in its log, or else its last
+    /// line.
     pub(super) fn last_words(&mut self) -> Result<Option<String>> {
         for id in self.ids() {
             if self.has_ended(id)?
@@ -569,7 +572,7 @@ impl Cluster {
             .collect()
     }
 
-    /// How many lines of the nodes' logs have told of each event.
+    /// The number of lines in the nodes' logs that report each event.
     pub(super) fn met(&self) -> BTreeMap<&'static str, u64> {
         let mut met = BTreeMap::new();
         for (event, count) in self.nodes.values().flat_map(|node| &node.log.met) {
@@ -599,7 +602,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends all nodes and removes their data.
+    /// Kills all nodes and removes their data.
     pub(super) fn remove_data(mut self) -> Result<()> {
         for id in self.ids() {
             self.kill(id)?;
@@ -618,7 +621,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         for node in self.nodes.values_mut() {
             if let Some(mut child) = node.child.take() {
-                // Already ended is fine; the guard ends the rest.
+                // The process may have exited already. The guard kills any process that is left.
                 let _ = child.kill();
                 let _ = child.wait();
                 let _ = self.guard.gone(&Made::Process(child.id()));
@@ -631,18 +634,18 @@ fn remove_dir(dir: &Path) -> Result<()> {
     lossy::remove_dir(dir).with_context(|| format!("remove {}", dir.display()))
 }
 
-/// Whether a node takes an environment variable for a setting.
+/// Whether a node treats this environment variable as a setting.
 fn is_setting(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
     name.starts_with("OTTLA_") && !name.starts_with("OTTLA_LOG") && name != "OTTLA_PORTABLE"
 }
 
-/// What tells a node's process how wrong its wall clock is.
+/// The file from which libfaketime reads the offset of a node's wall clock.
 fn clock_file(dir: &Path, id: i32) -> PathBuf {
     dir.join(format!("node-{id}.clock"))
 }
 
-/// What a node's disk holds.
+/// The directory that serves as a node's disk.
 fn data_dir(dir: &Path, id: i32) -> PathBuf {
     dir.join(format!("node-{id}"))
 }
@@ -652,12 +655,12 @@ fn backup_dir(dir: &Path, id: i32) -> PathBuf {
     dir.join(format!("node-{id}.backup"))
 }
 
-/// What a node's lossy disk has synced.
+/// The directory with the synced contents of a node's lossy disk.
 fn durable_dir(dir: &Path, id: i32) -> PathBuf {
     dir.join(DURABLE).join(id.to_string())
 }
 
-/// What a node is told to keep its data in.
+/// The data directories that a node is configured with.
 fn node_data(dir: &Path, id: i32) -> [PathBuf; 2] {
     DATA.map(|name| data_dir(dir, id).join(name))
 }
@@ -730,7 +733,8 @@ fn arguments(
     arguments
 }
 
-/// Makes the directory of a run; one that holds a run already is not written over.
+/// Creates the directory of a run. Fails if it is not empty, so an earlier run is never
+/// overwritten.
 pub(super) fn make_dir(dir: &Path) -> Result<()> {
     let name = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     let name = name.display();

@@ -1,8 +1,8 @@
-//! The guard: a process beside the harness that removes what a run made, however the run ends.
+//! The guard: a separate process that removes a run's resources, however the run ends.
 //!
-//! The harness tells it over a pipe what it made. The end of the pipe is the end of the harness, be it a return, a
-//! panic or `kill -9`; the guard then ends the processes and removes the links and namespaces that it was told of,
-//! and nothing else.
+//! The harness reports each resource that it creates over a pipe. The pipe closes when the harness
+//! exits, whether by a return, a panic or `kill -9`. The guard then kills the processes and removes
+//! the links and namespaces that were reported, and nothing else.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -19,7 +19,7 @@ pub const SUBCOMMAND: &str = "guard";
 /// Something to remove.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Made {
-    /// A child of the harness; must be told gone before its id is free.
+    /// A child of the harness. It must be reported as gone before its process id can be reused.
     Process(u32),
     /// A child of the harness that leads a process group, with all members of that group.
     Group(u32),
@@ -42,19 +42,19 @@ impl Guard {
         let mut child = Command::new(program)
             .arg(SUBCOMMAND)
             .stdin(Stdio::piped())
-            // Ctrl-C is for the harness.
+            // A separate process group, so that Ctrl-C reaches only the harness.
             .process_group(0)
             .spawn()?;
         let pipe = child.stdin.take();
         Ok(Self { child, pipe })
     }
 
-    /// Tells of something that was made.
+    /// Reports a new resource to the guard.
     pub(super) fn made(&mut self, made: &Made) -> io::Result<()> {
         self.tell('+', made)
     }
 
-    /// Tells that something is gone.
+    /// Reports that a resource no longer exists.
     pub(super) fn gone(&mut self, made: &Made) -> io::Result<()> {
         if let Made::Process(id) = made {
             remove_leftovers(*id);
@@ -81,10 +81,10 @@ impl Drop for Guard {
     }
 }
 
-/// Is a guard: listens until the pipe ends, then removes.
+/// Runs the guard: reads the pipe until it closes, then removes the remaining resources.
 ///
 /// # Errors
-/// Something could not be removed; the rest was.
+/// A resource could not be removed. The others were still removed.
 pub fn serve(pipe: impl io::Read) -> io::Result<()> {
     let mut left = BTreeSet::new();
     for line in BufReader::new(pipe).lines().map_while(Result::ok) {
@@ -121,7 +121,7 @@ fn remove(made: &Made) -> io::Result<()> {
     match made {
         Made::Process(id) => {
             let pid = i32::try_from(*id).ok().and_then(Pid::from_raw);
-            // It may have ended by itself.
+            // The process may have exited already.
             let _ = pid.map(|pid| kill_process(pid, Signal::KILL));
             remove_leftovers(*id);
             Ok(())
@@ -137,7 +137,8 @@ fn remove(made: &Made) -> io::Result<()> {
     }
 }
 
-/// What libfaketime leaves in shared memory: the next process of this id would stumble over one half of it.
+/// Removes the files that libfaketime leaves in shared memory. The next process with this id would
+/// fail if it found only one of the two.
 fn remove_leftovers(process: u32) {
     for name in ["faketime_shm_", "sem.faketime_sem_"] {
         // Only nodes whose clocks may jump have any.

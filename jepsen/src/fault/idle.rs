@@ -1,5 +1,7 @@
-//! The partitions of `--idle-partitions`. Most of them never get a record. One client wakes a partition now and then, so that the
-//! nodes have to notice news in a partition that they have long had no reason to look at.
+//! The partitions of `--idle-partitions`, most of which never get a record.
+//!
+//! One client wakes a partition now and then, so that the nodes have to notice new records in a
+//! partition that has been idle for a long time.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -92,7 +94,8 @@ impl Idle {
         }
     }
 
-    /// After the faults, all partitions are in sync. Those that were woken serve what was acknowledged and take another record.
+    /// Checks that all partitions are in sync after the faults, and that each woken partition
+    /// serves its acknowledged records and accepts a new one.
     pub(super) async fn finish(&mut self, until: Duration) {
         if let Err(problem) = self.examine(until).await {
             self.shared.problem(format!("{problem:#}"));

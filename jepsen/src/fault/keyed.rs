@@ -1,5 +1,8 @@
-//! The compacted topics of a run. One after the other gets records from an idempotent producer and from others beside it; its
-//! cleaner always has work. After that it is left alone: a record that is missing stays missing.
+//! The compacted topics of a run.
+//!
+//! The topics take turns. Each gets records from an idempotent producer and from other producers,
+//! so its cleaner always has work. After its turn a topic gets no more writes, so no later record
+//! can hide a lost one.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,18 +21,19 @@ use super::topic::Place;
 use crate::rng::Rng;
 use crate::table::{self, Table};
 
-/// How many there are.
+/// The number of compacted topics.
 const COUNT: u32 = 8;
-/// What makes a topic a compacted one whose segments are full soon.
+/// The settings for a compacted topic whose segments roll quickly.
 const CONFIGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("min.cleanable.dirty.ratio", "0"),
     ("segment.ms", "700"),
     ("file.delete.delay.ms", "100"),
 ];
-/// Between two batches.
+/// The pause between two batches.
 const PAUSE_MS: u64 = 40;
-/// Keys of a topic: few enough that the cleaner has work, and so many that a lost record is not always superseded later.
+/// The number of keys in a topic: few enough that the cleaner has work, but enough that a lost
+/// record is not always superseded later.
 const KEYS: u64 = 128;
 
 /// The writers of the topics.
@@ -42,7 +46,7 @@ pub(super) struct Keyed {
     topics: Vec<Topic>,
 }
 
-/// A topic and what its producer knows.
+/// A topic and the state of its idempotent producer.
 #[derive(Debug)]
 struct Topic {
     name: String,
@@ -70,7 +74,8 @@ impl Keyed {
         let turn = self.shared.until.get().saturating_sub(began) / COUNT;
         for number in 1..=COUNT {
             let end = began + turn * number;
-            // The producer ends earlier than others: what it wrote last is superseded, and cleaned.
+            // The idempotent producer stops before the others, so that its last records are
+            // superseded and compacted away.
             let producer_end = end.saturating_sub(turn / 4);
             let name = format!("keyed-{number}");
             let shared = Rc::clone(&self.shared);
@@ -86,7 +91,7 @@ impl Keyed {
             let mut rng = self.rng.fork();
             let produce = async {
                 while !is_over(producer_end) {
-                    // It is sent again until it is there.
+                    // After a failure, the next call sends the same batch again.
                     let _ = topic.put(&self.shared, &mut rng).await;
                     pause(&mut rng).await;
                 }
@@ -94,7 +99,7 @@ impl Keyed {
             let mut rng = self.rng.fork();
             let supersede = async {
                 while !is_over(end) {
-                    // Whether it gets there nobody needs to know.
+                    // No check depends on whether this record is written.
                     let _ = write_beside(&self.shared, &name, &mut rng).await;
                     pause(&mut rng).await;
                 }
@@ -108,7 +113,7 @@ impl Keyed {
         let node = self.shared.any_node();
         let topic = (name, 1, self.replication);
         match self.shared.create_on(node, topic, &self.configs).await {
-            // An earlier try has done it.
+            // An earlier attempt may have created the topic.
             Ok(_) | Err(Trouble::Refused(ErrorCode::TopicAlreadyExists)) => {}
             Err(trouble) => return Err(trouble),
         }
@@ -123,7 +128,7 @@ impl Keyed {
         })
     }
 
-    /// Once all is mended: the last topic's producer can go on.
+    /// Checks that the last topic's producer can continue once all faults are healed.
     pub(super) async fn finish(&mut self, until: Duration) {
         let Some(topic) = self.topics.last_mut() else {
             return;
@@ -140,7 +145,7 @@ impl Keyed {
         }
     }
 
-    /// The nodes have stopped: each has the latest record of each key.
+    /// Checks that each stopped node has the latest record of each key.
     pub(super) fn check(&self, data: &BTreeMap<i32, [PathBuf; 2]>) -> Result<()> {
         for Topic { name, table } in &self.topics {
             let partition = format!("{name}-0");
@@ -166,7 +171,7 @@ impl Keyed {
 }
 
 impl Topic {
-    /// Sends what the producer has to send, once.
+    /// Makes one attempt to send the producer's current batch.
     async fn put(&mut self, shared: &Shared, rng: &mut Rng) -> Result<(), Trouble> {
         let place = find(shared, &self.name).await?;
         let batch = self.table.batch(clock::wall(), rng).to_vec();

@@ -1,7 +1,7 @@
-//! What must be true of leaders and in-sync sets in whatever metadata a node tells, however old they are.
+//! The invariants of leaders and ISRs that hold in any node's metadata, however stale.
 //!
 //! - An epoch has one leader.
-//! - Who is in sync with a leader can lead: it is not offline.
+//! - A replica that is in the ISR of a partition with a leader can lead, so it is not offline.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(super) struct Leaders {
 }
 
 impl Leaders {
-    /// Takes in what a node says; what it contradicts.
+    /// Records a node's metadata for a topic, and returns the contradictions in them.
     pub(super) fn learn(&mut self, topic: &MetadataResponseTopic<'_>) -> Vec<String> {
         let with_leader = topic.partitions.iter().filter(|told| told.leader_id >= 0);
         let wrong = with_leader.filter_map(|told| {
@@ -47,7 +47,8 @@ impl Leaders {
 mod tests {
     use super::*;
 
-    /// What is said about (leader, epoch) after each other, and one offline replica.
+    /// Returns the contradictions in a sequence of (leader, epoch) pairs, given one offline
+    /// replica.
     fn said(news: &[(i32, i32)], offline: i32) -> Vec<String> {
         let mut leaders = Leaders::default();
         let topic = |(leader_id, leader_epoch): &(i32, i32)| MetadataResponseTopic {

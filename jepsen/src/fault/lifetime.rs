@@ -106,7 +106,7 @@ fn knows(ottla: &Path, words: &str) -> Result<bool> {
 }
 
 impl Machine {
-    /// Why this machine has to leave a line of a plan out, if it has to.
+    /// Returns the reason why this machine must skip a line of a plan, if there is one.
     fn obstacle(&self, line: &Line) -> Option<&'static str> {
         match line {
             Line::Feature(Feature::OlderRelease) | Line::Step(Kind::Upgrade, _)

@@ -43,7 +43,8 @@ thread_local! {
     static CREDENTIALS: RefCell<Option<(Arc<ClientTls>, Login)>> = const { RefCell::new(None) };
 }
 
-/// Makes a certificate for `hosts` and two secrets in `dir`, and has this thread's clients use them. Returns the settings of the nodes.
+/// Creates a certificate for `hosts` and two secrets in `dir`, and makes this thread's clients use
+/// them. Returns the settings for the nodes.
 pub(super) fn secure(
     dir: &Path,
     hosts: impl Iterator<Item = IpAddr>,
@@ -83,7 +84,8 @@ pub(super) fn secure(
     ])
 }
 
-/// How much longer an exchange may take because of logins, its own or those of the thread's other clients.
+/// The extra time that an exchange may take because of logins, either its own or those of the
+/// thread's other clients.
 pub(super) fn login_delay() -> Duration {
     CREDENTIALS.with_borrow(|it| it.as_ref().map_or(Duration::ZERO, |_| ANSWER_WITHIN))
 }
@@ -128,7 +130,7 @@ async fn log_in(connection: &mut Connection, login: &Login) -> anyhow::Result<()
     Ok(())
 }
 
-/// Whether the other side is there, as far as the system knows by now. No request may be under way.
+/// Whether the peer is still connected, as far as the kernel knows. No request may be in flight.
 pub(crate) fn is_open(link: &mut Link) -> bool {
     let (mut byte, mut cx) = ([0], Context::from_waker(Waker::noop()));
     Pin::new(link)

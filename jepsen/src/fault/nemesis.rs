@@ -1,7 +1,8 @@
 //! Carries out the steps of a run on the real cluster.
 //!
-//! What is waited for (a request under way, a line of a log) has a limit. Every kill hits work under way: if its node gets
-//! none, as when no partition of it has a leader, the scenario ends there.
+//! Every wait, such as for a request in flight or for a log line, has a timeout. Every kill hits
+//! work in progress. If the node gets no work, for example because none of its partitions has a
+//! leader, the scenario ends there.
 
 mod disks;
 mod operator;
@@ -26,48 +27,50 @@ use super::shared::Shared;
 use crate::history::{Datum, Key, Verb};
 use crate::rng::Rng;
 
-/// How often it is looked whether all nodes still run.
+/// How often the nemesis checks that all nodes still run.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How often a log is looked at for a line.
+/// How often the nemesis polls a log for an awaited line.
 const GLANCE_EVERY: Duration = Duration::from_millis(1);
-/// How long a moment is waited for.
+/// The timeout for waiting until produce requests are in flight.
 const PRODUCE_WITHIN: Duration = Duration::from_millis(500);
 const WORK_WITHIN: Duration = Duration::from_secs(3);
 const LINE_WITHIN: Duration = Duration::from_secs(3);
 const STOP_WITHIN: Duration = Duration::from_mins(1);
-/// Requests that should be under way when a node dies; after some looks fewer will do.
+/// The number of requests that should be in flight when a node dies. After `LOOKS` checks, one is
+/// enough.
 const UNDER_WAY: usize = 3;
 const LOOKS: u32 = 50;
-/// A node gets up to so many microseconds to work on what was sent.
+/// The longest time, in microseconds, that a node gets to work on those requests.
 const AIM_MICROS_MAX: u64 = 1500;
 
-/// See the module.
+/// The component that injects the faults of a run.
 #[derive(Debug)]
 pub(super) struct Nemesis {
     pub(super) shared: Rc<Shared>,
     pub(super) cluster: Rc<RefCell<Cluster>>,
     pub(super) companion: Option<Rc<Companion>>,
     pub(super) rng: Rng,
-    /// Partitions have so many replicas.
+    /// The replication factor.
     pub(super) replication: usize,
     /// The nodes in the order that steps refer to.
     pub(super) order: Vec<i32>,
-    /// Nothing was done since all replicas were in sync.
+    /// Whether no step has disturbed the cluster since all replicas were last in sync.
     pub(super) is_whole: bool,
-    /// The last step has waited for a line, and it came.
+    /// Whether the last step waited for a log line and saw it.
     pub(super) has_seen_line: bool,
     /// The feature level is that of the older release.
     pub(super) is_downgraded: bool,
     /// How often each scenario was begun.
     pub(super) done: BTreeMap<&'static str, u64>,
-    /// Where each partition's replicas were before any moved; empty: none has.
+    /// Each partition's replicas before the first move. Empty if no partition has moved.
     pub(super) homes: Vec<Vec<i32>>,
-    /// How long each node's log was when the last step began, but for those that wait for a line.
+    /// The length of each node's log when the last step began. Steps that wait for a line do not
+    /// update it.
     pub(super) log_ends: BTreeMap<i32, u64>,
 }
 
 impl Nemesis {
-    /// Does one step after the other until the run is over, and mends everything.
+    /// Runs the steps in order until the run is over, and then heals all faults.
     pub(super) async fn run(mut self, steps: Vec<Step>) -> Result<BTreeMap<&'static str, u64>> {
         for scenario in steps.chunk_by(|_, next| !matches!(next, Step::Begin(_))) {
             self.play(scenario).await?;
@@ -105,7 +108,7 @@ impl Nemesis {
                 | Step::AwaitProduce(_)
                 | Step::AwaitLine(..)
                 | Step::AwaitWhole
-                // After harm the cluster is not known to be whole anyway.
+                // After a harmful step, `is_whole` is already false.
                 | Step::Mend
         );
         self.is_whole &= is_harmless;
@@ -212,7 +215,7 @@ impl Nemesis {
             }
             Step::SpreadLeaders => {
                 self.record("spread-leaders", Datum::Nil);
-                // If nobody does it now, leaders stay.
+                // If the request fails, the leaders just stay where they are.
                 let _ = self.shared.elect_preferred().await;
             }
             Step::Move => self.move_partitions().await,
@@ -251,7 +254,7 @@ impl Nemesis {
         }
     }
 
-    /// Does something to nodes, one after the other.
+    /// Records the step in the history, and applies `act` to each selected node in turn.
     fn each(
         &mut self,
         who: Who,
@@ -266,7 +269,8 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Does something to every link from the first nodes to the second ones.
+    /// Records the step in the history, and applies `act` to every link from a node in `from` to a
+    /// node in `to`.
     fn links(
         &mut self,
         from: Who,
@@ -297,7 +301,8 @@ impl Nemesis {
         }
     }
 
-    /// Orders the nodes, those with a role first. If no node that is left has the role, any will do.
+    /// Orders the nodes, with one node for each role first. If no remaining node has a role, any
+    /// node takes its place.
     fn order(&mut self, roles: [Role; 2]) {
         let mut left = self.cluster.borrow().ids();
         let view = self.shared.view.borrow();
@@ -331,8 +336,8 @@ impl Nemesis {
         }
     }
 
-    /// Waits until the nodes that are about to die have work under way, unless the step before has found some, and counts
-    /// their deaths. False: one of them gets no work.
+    /// Waits until the nodes that are about to be killed have work in progress, unless the previous
+    /// step saw some, and counts their deaths. Returns false if one of them gets no work.
     async fn aim_at(&self, who: Who) -> Result<bool> {
         let mut ids = Vec::new();
         for id in self.nodes(who) {
@@ -359,7 +364,7 @@ impl Nemesis {
         Ok(true)
     }
 
-    /// Waits, but not longer than the run lasts, and looks after the nodes meanwhile.
+    /// Waits, at most until the run ends. Meanwhile it reports and restarts nodes that have exited.
     async fn wait(&mut self, duration: Duration) -> Result<()> {
         let until = clock::uptime().saturating_add(duration);
         loop {
@@ -372,7 +377,7 @@ impl Nemesis {
         }
     }
 
-    /// Returns in the moment in which requests have gone out, before anybody can read an answer.
+    /// Returns just after produce requests have been sent, before any client can read an answer.
     async fn await_produce(&mut self, place: usize) {
         let Some(id) = self.order.get(place).copied() else {
             return;
@@ -399,7 +404,8 @@ impl Nemesis {
     async fn await_line(&self, id: i32, text: &str, within: Duration) -> Result<bool> {
         let path = self.cluster.borrow().log_of(id).map(ToOwned::to_owned);
         let mut log = File::open(path.context("no such node")?).context("read a node's log")?;
-        // The line may be there already: what makes a node write it takes a while itself.
+        // The line may already be there, because the step that causes it takes time too. So start
+        // at the log's end from before that step.
         let end = self.log_ends.get(&id).copied().unwrap_or(0);
         log.seek(SeekFrom::Start(end))
             .context("read a node's log")?;
@@ -410,7 +416,7 @@ impl Nemesis {
             if news.contains(text) {
                 return Ok(true);
             }
-            // A line may come in two parts.
+            // Keep an incomplete last line, because its rest may arrive with the next read.
             let last = news.rfind('\n').map_or(0, |end| end + 1);
             news.drain(..last);
             sleep(GLANCE_EVERY).await;
@@ -439,7 +445,7 @@ impl Nemesis {
     }
 }
 
-/// Reports what went wrong with nodes, and starts those again that ended by themselves.
+/// Reports the nodes' findings as problems, and restarts the nodes that exited unexpectedly.
 pub(super) fn look_after(shared: &Shared, cluster: &RefCell<Cluster>) -> Result<()> {
     for problem in cluster.borrow_mut().take_findings()? {
         shared.problem(problem);
@@ -447,7 +453,8 @@ pub(super) fn look_after(shared: &Shared, cluster: &RefCell<Cluster>) -> Result<
     Ok(())
 }
 
-/// Has nodes stop in order; whether all did. One that takes too long is a problem, and is killed.
+/// Stops nodes cleanly, and returns whether all stopped in time. A node that takes too long is
+/// reported as a problem and killed.
 pub(super) async fn stop(shared: &Shared, cluster: &RefCell<Cluster>, ids: &[i32]) -> Result<bool> {
     for id in ids {
         cluster.borrow_mut().stop(*id)?;

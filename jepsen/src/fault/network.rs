@@ -1,4 +1,4 @@
-//! Where nodes live on the network, and how links between them are cut.
+//! The nodes' network addresses, and the ways to cut the links between them.
 //!
 //! A cut has a direction: what `from` sends no longer reaches `to`. Clients reach every node unless they are cut off, too.
 
@@ -27,12 +27,14 @@ pub enum NetworkKind {
     Plain,
     /// Each node in a network namespace of its own behind a bridge; nftables drops packets. Needs root.
     Namespaces,
-    /// Each node on the loopback interface behind proxies that delay bytes. Needs no privileges, shows less.
+    /// Each node on the loopback interface behind proxies that delay bytes. This needs no
+    /// privileges, but cannot lose or delay single packets.
     Proxies,
 }
 
 impl NetworkKind {
-    /// The kind that can be cut and is allowed here: namespaces; else proxies, and why.
+    /// Returns the best kind that supports cuts on this machine: namespaces if possible, or else
+    /// proxies with the reason why namespaces are unavailable.
     pub fn that_can_be_cut() -> (Self, Option<&'static str>) {
         match namespaces::obstacle() {
             None => (Self::Namespaces, None),
@@ -94,12 +96,12 @@ pub(super) enum Rejection {
     Drop,
 }
 
-/// Where a node is.
+/// The addresses of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Addresses {
-    /// Where it listens; clients of the harness go there, past all cuts.
+    /// The addresses that the node listens on. The harness's clients use them, bypassing any proxy.
     pub(super) own: Ports,
-    /// What other nodes are told.
+    /// The addresses that are advertised to other nodes.
     pub(super) told: Ports,
 }
 
@@ -110,7 +112,7 @@ pub(super) struct Network {
     cutter: Cutter,
 }
 
-/// What cuts links.
+/// The mechanism that cuts links.
 #[derive(Debug)]
 enum Cutter {
     Nothing,
@@ -119,7 +121,6 @@ enum Cutter {
 }
 
 impl Network {
-    /// Makes the network.
     pub(super) fn create(kind: NetworkKind, nodes: &[i32], guard: &mut Guard) -> Result<Self> {
         let mut addresses = BTreeMap::new();
         let cutter = match kind {
@@ -164,12 +165,12 @@ impl Network {
         Ok(Self { addresses, cutter })
     }
 
-    /// Where each node is.
+    /// The addresses of each node.
     pub(super) fn addresses(&self) -> &BTreeMap<i32, Addresses> {
         &self.addresses
     }
 
-    /// A command that runs `program` where a node lives.
+    /// A command that runs `program` in a node's network namespace, if it has one.
     pub(super) fn command(&self, node: i32, program: impl AsRef<OsStr>) -> Command {
         match &self.cutter {
             Cutter::Namespaces(namespaces) => namespaces.command(node, program),
@@ -177,7 +178,8 @@ impl Network {
         }
     }
 
-    /// Must be called before a node's process starts; is told which one it is.
+    /// Must be called before a node's process starts. The caller passes the new process id to the
+    /// returned value.
     pub(super) fn starting(&self) -> Option<Starting<'_>> {
         match &self.cutter {
             Cutter::Nothing | Cutter::Namespaces(_) => None,
@@ -185,7 +187,7 @@ impl Network {
         }
     }
 
-    /// What `from` sends does not reach `to` any more.
+    /// Blocks the traffic from `from` to `to`.
     pub(super) fn cut(&self, from: i32, to: i32, traffic: Traffic) -> Result<()> {
         match &self.cutter {
             Cutter::Nothing => bail!("this network can't be cut"),
@@ -201,7 +203,7 @@ impl Network {
         }
     }
 
-    /// So many packets in a hundred that `from` sends do not reach `to`.
+    /// Drops `percent` percent of the packets from `from` to `to`.
     pub(super) fn lose(&self, from: i32, to: i32, percent: u8) -> Result<()> {
         match &self.cutter {
             Cutter::Namespaces(namespaces) => namespaces.lose(from, to, percent),
@@ -209,7 +211,7 @@ impl Network {
         }
     }
 
-    /// So many packets in a hundred that `from` sends come late to `to`.
+    /// Delays `percent` percent of the packets from `from` to `to`.
     pub(super) fn delay(&self, from: i32, to: i32, percent: u8) -> Result<()> {
         match &self.cutter {
             Cutter::Namespaces(namespaces) => namespaces.delay(from, to, percent),
@@ -231,7 +233,7 @@ impl Network {
         }
     }
 
-    /// A node and all clients do not hear each other.
+    /// Blocks all traffic between a node and the clients, in both directions.
     pub(super) fn cut_clients(&self, node: i32) -> Result<()> {
         match &self.cutter {
             Cutter::Namespaces(namespaces) => namespaces.cut_clients(node),
@@ -260,13 +262,14 @@ impl Network {
     }
 }
 
-/// Ports that are free now. Another program may take one before the node does; then the node says so.
+/// Finds ports that are free now. If another program takes one before the node does, the node
+/// reports an error.
 fn loopback(nodes: &[i32]) -> Result<BTreeMap<i32, Ports>> {
     let mut held = Vec::new();
     let mut free = || -> Result<SocketAddr> {
         let listener = port::listen().context("find a free port")?;
         let address = listener.local_addr().context("find a free port")?;
-        // Held until all are found: no port twice.
+        // Keep the listeners until all ports are found, so that no port is chosen twice.
         held.push(listener);
         Ok(address)
     };

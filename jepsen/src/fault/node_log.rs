@@ -1,4 +1,5 @@
-//! Follows what a node writes to its log: events that a run counts, lines that no healthy node writes, and its broker epoch.
+//! Follows a node's log to find the events that a run counts, the lines that no healthy node
+//! writes, and the node's broker epoch.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -10,7 +11,7 @@ use ottla::metadata::BrokerEpoch;
 use super::scenario::{REGISTERED, TRUNCATES, met};
 use crate::{lossy, relay};
 
-/// What a line says, and what that tells of the run.
+/// Texts in log lines, each with the event that it indicates.
 const EVENTS: [(&str, &str); 10] = [
     ("removing the twin", met::TWIN),
     ("has moved to another directory", met::DIRECTORY_MOVE),
@@ -23,7 +24,7 @@ const EVENTS: [(&str, &str); 10] = [
     (lossy::HANGS_AT, met::HALF_DONE),
     (lossy::NO_SPACE, met::NO_SPACE),
 ];
-/// What no line of a healthy node holds.
+/// Texts that a healthy node never logs.
 const BUGS: [&str; 7] = [
     "panicked at",
     "a log breaks an invariant",
@@ -33,7 +34,8 @@ const BUGS: [&str; 7] = [
     "a decision does not apply",
     "an entry of the metadata log was rejected",
 ];
-/// What a line may hold only after files were damaged on purpose. The loss of unsynced writes is no damage.
+/// Texts that a node may log only after its files were damaged on purpose. The loss of unsynced
+/// writes is not damage.
 const DAMAGE: [&str; 3] = [
     "was on stable storage",
     "is damaged",
@@ -54,11 +56,12 @@ pub(super) struct NodeLog {
     file: File,
     /// The beginning of a line that is still being written.
     partial: Vec<u8>,
-    /// How many lines have told of each event.
+    /// The number of lines that have reported each event.
     pub(super) met: BTreeMap<&'static str, u64>,
     /// The broker epoch that the node was given last.
     pub(super) epoch: Option<BrokerEpoch>,
-    /// Whether the last line is the error of a process that found no space to start. One that has registered must survive a full disk.
+    /// Whether the last line is the error of a process that had no disk space to start. A process
+    /// that has registered must survive a full disk.
     pub(super) had_no_room_to_start: bool,
 }
 
@@ -78,7 +81,7 @@ impl NodeLog {
         &self.path
     }
 
-    /// Reads the new lines; returns those that tell of a bug.
+    /// Reads the new lines, and returns those that indicate a bug.
     pub(super) fn read(&mut self, expects_damage: bool) -> io::Result<Vec<String>> {
         self.file.read_to_end(&mut self.partial)?;
         let last = self.partial.iter().rposition(|byte| *byte == b'\n');

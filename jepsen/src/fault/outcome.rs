@@ -1,7 +1,8 @@
-//! What an operation's trouble proves: that nothing happened, or nothing at all.
+//! Decides whether an error proves that an operation had no effect, or leaves its outcome unknown.
 //!
-//! Pure. A wrong `fail` makes an aborted read out of a healthy log, so doubt is `info`: a leader that is deposed while
-//! a record waits for its followers answers `NOT_LEADER_OR_FOLLOWER`, and the record may live on.
+//! Pure. A wrong `fail` would make the checker report an aborted read in a healthy log, so any
+//! doubt gives `info`. For example, a leader that is deposed while a record waits for its followers
+//! answers `NOT_LEADER_OR_FOLLOWER`, but the record may survive.
 
 use ottla::wire::error_code::ErrorCode;
 
@@ -11,7 +12,7 @@ use crate::history::{Datum, Kind};
 /// Why an operation did not succeed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Trouble {
-    /// Nobody is known to lead the partition: nothing was sent.
+    /// The partition has no known leader, so nothing was sent.
     #[error("no leader is known")]
     NoLeader,
     /// No answer.
@@ -22,7 +23,7 @@ pub(super) enum Trouble {
     Refused(ErrorCode),
 }
 
-/// Codes that are answered only if nothing was appended.
+/// The error codes that a broker returns only if it appended nothing.
 const NOTHING_WRITTEN: [ErrorCode; 12] = [
     ErrorCode::NotEnoughReplicas,
     ErrorCode::UnknownTopicOrPartition,
@@ -39,7 +40,7 @@ const NOTHING_WRITTEN: [ErrorCode; 12] = [
 ];
 
 impl Trouble {
-    /// How a send with this trouble ends.
+    /// The outcome of a send that failed with this error.
     pub(super) fn of_send(&self) -> Kind {
         let is_proof = match self {
             Self::NoLeader | Self::Call(CallError::Connect(_)) => true,
@@ -49,7 +50,7 @@ impl Trouble {
         if is_proof { Kind::Fail } else { Kind::Info }
     }
 
-    /// What the history says of it.
+    /// The error as the history records it.
     pub(super) fn datum(&self) -> Datum {
         Datum::Text(self.to_string())
     }

@@ -1,6 +1,7 @@
-//! The report of a run as one HTML file: what was done to which node, who led, and what clients saw, on one axis of time.
+//! The report of a run as one HTML file. It shows the faults of each node, the leaders and the
+//! clients' results on one time axis.
 //!
-//! It needs nothing but a browser. Every bar says what it is when the pointer rests on it.
+//! The page needs only a browser. Every bar has a tooltip that describes it.
 
 mod faults;
 
@@ -17,11 +18,11 @@ const WIDTH: f64 = 1200.0;
 const LABELS: f64 = 110.0;
 const LANE: f64 = 16.0;
 const LETTER: f64 = 6.5;
-/// Into so many parts the time is divided for rates and latencies.
+/// The number of time intervals in the charts of rates and latencies.
 const PART_COUNT: u16 = 240;
-/// A partition that takes nothing for so long is shown as unavailable.
+/// A partition that acknowledges nothing for this long is shown as unavailable.
 const GAP: Duration = Duration::from_secs(1);
-/// More clients than these are not drawn: their lanes would look alike.
+/// The maximum number of clients to draw. Further lanes would look alike.
 const CLIENTS_SHOWN: u64 = 40;
 
 const HEAD: &str = r#"<!doctype html>
@@ -42,14 +43,14 @@ p{margin:.2em 0 .4em}p svg{display:inline;width:.8em;height:.8em;margin:0 .3em 0
 </style>
 "#;
 
-/// What the page is made of. All times count from the beginning of the history.
+/// The data for the page. All times are relative to the start of the history.
 #[derive(Debug)]
 pub(super) struct Page<'a> {
     pub(super) report: &'a Report,
     pub(super) history: &'a History,
-    /// What was done to the cluster.
+    /// The steps of the nemesis.
     pub(super) deeds: &'a [(Duration, &'static str, Datum)],
-    /// What was told of partitions.
+    /// The partition states that the nodes reported.
     pub(super) changes: &'a [(Duration, usize, Partition)],
     pub(super) partitions: usize,
     /// How many nodes there are, the spare one included.
@@ -65,7 +66,7 @@ pub(super) fn end(history: &History) -> Duration {
 }
 
 impl Page<'_> {
-    /// Writes the page.
+    /// Renders the page.
     pub(super) fn html(&self) -> String {
         let report = self.report;
         let mut out = HEAD.to_owned();
@@ -134,7 +135,7 @@ impl Page<'_> {
         out
     }
 
-    /// A drawing under its title and what its colours mean.
+    /// Appends a drawing with its title and its colour legend.
     fn section(
         &self,
         out: &mut String,
@@ -201,7 +202,7 @@ impl Page<'_> {
             }
             for bar in bars.iter().filter(|bar| bar.class == "scenario") {
                 let from = self.x(bar.from);
-                // What does not fit can be read by pointing at it.
+                // A label that does not fit is left out. The tooltip still shows it.
                 if self.x(bar.to) - from
                     > LETTER * f64::from(u32::try_from(bar.what.len()).unwrap_or(u32::MAX))
                 {
@@ -279,7 +280,7 @@ impl Page<'_> {
         let mut last = vec![begin; self.partitions];
         let mut lanes: Vec<Vec<Bar>> = vec![Vec::new(); self.partitions];
         let worked = begin + Duration::from_millis(self.report.worked_ms);
-        // What is sent after the work finds out whether all partitions take values.
+        // Ignore the sends after the workload, which only check that all partitions accept values.
         let is_work = |send: &&Attempt| Duration::from_nanos(send.invoked.time) < worked;
         let sends = self.sends().filter(is_work);
         let mut ends: Vec<_> = sends.flat_map(acknowledged).collect();
@@ -399,7 +400,7 @@ impl Page<'_> {
     fn clients(&self) -> Drawing {
         let threads = self.report.clients + 2;
         let shown = self.report.clients.min(CLIENTS_SHOWN);
-        // The worst outcome of each part of the time.
+        // The worst outcome in each time interval, for each client.
         let lanes = usize::try_from(shown).unwrap_or(0);
         let mut worst: Vec<Vec<Option<usize>>> = vec![vec![None; usize::from(PART_COUNT)]; lanes];
         for attempt in self.history.attempts() {
@@ -437,7 +438,7 @@ impl Page<'_> {
     }
 }
 
-/// By the number that [`kind`] gives.
+/// The CSS classes, indexed by the result of [`kind`].
 const CLASSES: [&str; 3] = ["ok", "info", "fail"];
 
 const fn kind(outcome: history::Outcome) -> usize {
@@ -448,7 +449,7 @@ const fn kind(outcome: history::Outcome) -> usize {
     }
 }
 
-/// When a send or a transaction was acknowledged, for each of its values with the partition.
+/// The time of acknowledgement and the partition of each value in a send or a transaction.
 fn acknowledged(send: &Attempt) -> impl Iterator<Item = (Duration, usize)> {
     let end = send.completed.filter(|_| kind(send.outcome) == 0);
     send.sent().filter_map(move |(key, ..)| {
@@ -459,7 +460,7 @@ fn acknowledged(send: &Attempt) -> impl Iterator<Item = (Duration, usize)> {
     })
 }
 
-/// SVG and how tall it is.
+/// SVG elements and their total height.
 #[derive(Debug, Default)]
 struct Drawing {
     marks: String,

@@ -1,9 +1,12 @@
-//! Topics that come and go. What one client was told of a topic must be true for its next request, whichever node it asks,
-//! and what an earlier topic of the same name held must never be read in a later one.
+//! Short-lived topics that clients create and delete.
 //!
-//! - One client a name, one request at a time.
-//! - If it stays open whether something was done, the client goes on with another name: a node may work on the request for
-//!   half a minute more. After that the topic with the old name is deleted.
+//! An answer about a topic must still hold for the client's next request, whichever node the client
+//! asks. The records of an earlier topic must never be read from a later topic of the same name.
+//!
+//! - Each name has one client, which sends one request at a time.
+//! - If the outcome of a request is unknown, the client continues with another name, because a node
+//!   may work on the request for another 30 s. After that, the client deletes the topic with the
+//!   old name.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -26,28 +29,30 @@ use crate::rng::Rng;
 pub(super) enum Habit {
     /// Writes, reads, trims, and sometimes deletes it.
     Use,
-    /// Creates it and deletes it again: a controller that was deposed is soon wrong about it.
+    /// Creates and deletes it repeatedly, so that a deposed controller's view of it is soon wrong.
     Recreate,
-    /// Writes one record some time, leaves the topic alone, and goes on with the next one. Nobody's next record makes up for
-    /// what its leaders miss. Every other topic has a record from the start, so that its log is there.
+    /// Writes one record at some point, leaves the topic alone, and continues with the next topic.
+    /// No later record can then hide something that its leaders missed. Every second topic also
+    /// gets a record at the start, so that its log exists.
     WriteSeldom,
 }
 
-/// Between two requests.
+/// The longest pause between two requests. It is doubled for `Habit::Recreate`.
 const PAUSE_MS: u64 = 150;
-/// The last record comes after about so many pauses, and so does the next topic.
+/// The average number of pauses before a topic's last record, and again before the next topic.
 const PAUSES_BEFORE_WRITE: u64 = 60;
-/// How many topics that are left alone a client keeps. If there are more, it deletes the oldest once it has read the record.
+/// The number of finished topics that a client keeps. Beyond that, it deletes the oldest one once
+/// it has read its record.
 const KEPT_MAX: usize = 8;
 /// A node passes a request on to the controller for 30 s, whether or not its client still waits.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(40);
 
-/// A topic that is there, and its values.
+/// One incarnation of a topic, and its values.
 #[derive(Debug)]
 struct Life {
     id: Uuid,
     sent: BTreeSet<i64>,
-    /// By their offsets, but for what was deleted since, or may have been.
+    /// The acknowledged values by offset, except those that have been or may have been deleted.
     acknowledged: BTreeMap<i64, i64>,
 }
 
@@ -58,30 +63,30 @@ pub(super) struct Passing {
     rng: Rng,
     client: usize,
     habit: Habit,
-    /// The topic's.
+    /// The name of the current topic.
     name: String,
-    /// Names that were given up, and when their topics are deleted.
+    /// Abandoned names, each with the time at which to delete its topic.
     given_up: VecDeque<(Duration, String)>,
     /// Topics that are left alone.
     kept: VecDeque<(String, Life)>,
     renamed: usize,
-    /// What the topic is created with.
+    /// The replication factor of new topics.
     replication: i16,
     configs: Vec<(&'static str, &'static str)>,
-    /// `None`: there is no such topic.
+    /// `None` if the topic does not exist.
     life: Option<Life>,
-    /// Whether there was one when nodes began to be avoided.
+    /// Whether the topic existed when clients began to avoid some nodes.
     was_there: Option<bool>,
-    /// Something that was acknowledged and that the last whole read did not have.
+    /// Describes an acknowledged value that the last complete read did not return.
     lacks: Option<String>,
 }
 
-/// What a request has shown.
+/// The outcome of a request.
 enum Shown {
     Done,
-    /// It was not done, and nothing is wrong.
+    /// The request had no effect, and nothing is wrong.
     NotDone,
-    /// It may be done later.
+    /// The request may still take effect.
     Unclear,
 }
 
@@ -161,7 +166,8 @@ impl Passing {
         }
     }
 
-    /// Once all is mended: each topic is there with all that was acknowledged, or nowhere.
+    /// Checks, once all faults are healed, that each topic either has all its acknowledged records
+    /// or exists on no node.
     pub(super) async fn finish(&mut self, until: Duration) {
         self.finish_one(until).await;
         while let Some((name, life)) = self.kept.pop_front() {
@@ -171,7 +177,8 @@ impl Passing {
         }
     }
 
-    /// Reads the current topic until it is right or the time is over, and at least once.
+    /// Checks the current topic at least once, and retries until the check passes or the time is
+    /// over.
     async fn finish_one(&mut self, until: Duration) {
         self.lacks = None;
         loop {
@@ -223,7 +230,7 @@ impl Passing {
                 ));
                 Shown::Unclear
             }
-            // Too few nodes are there.
+            // Too few nodes are available.
             Err(Trouble::Refused(ErrorCode::InvalidReplicationFactor)) => Shown::NotDone,
             Err(trouble) => Shown::by(&trouble),
         }
@@ -257,14 +264,15 @@ impl Passing {
             .push_back((clock::uptime() + FORGOTTEN_AFTER, old));
     }
 
-    /// Leaves a topic that has its record alone.
+    /// Adds the current topic, which has its record, to the kept ones, and moves on to a new name.
     fn keep(&mut self) {
         let life = self.life.take();
         let old = self.next_name();
         self.kept.extend(life.map(|life| (old, life)));
     }
 
-    /// Reads the oldest topic that was left alone, if there are too many. One that lacks its record stays: it may be there later.
+    /// If too many topics are kept, reads the oldest and schedules its deletion. A topic that lacks
+    /// its record is kept, because the record may appear later.
     async fn retire(&mut self) {
         if self.kept.len() <= KEPT_MAX {
             return;
@@ -286,7 +294,7 @@ impl Passing {
         }
     }
 
-    /// The client's next topic has another name; returns the one before.
+    /// Switches to a new topic name, and returns the previous one.
     fn next_name(&mut self) -> String {
         self.renamed += 1;
         self.life = None;
@@ -294,10 +302,11 @@ impl Passing {
         std::mem::replace(&mut self.name, name(self.client, self.renamed))
     }
 
-    /// Deletes the oldest topic that was given up, once nobody works on it.
+    /// Deletes the oldest abandoned topic, once no node can still be working on a request for it.
     async fn delete_given_up(&mut self) {
         let now = clock::uptime();
-        // A change that the controller can't make would keep it from answering anything.
+        // Skip the avoided nodes. A change that the controller cannot commit would keep it from
+        // answering any other request.
         let Some(node) = self.shared.any_admin(false) else {
             return;
         };
@@ -313,7 +322,8 @@ impl Passing {
         }
     }
 
-    /// Where the topic is; a node may not have heard of it yet, or know the one before.
+    /// Finds the topic's leader. Returns `None` if the node does not know the topic yet, or still
+    /// knows its previous incarnation.
     async fn find(&mut self) -> Option<Place> {
         let node = self.shared.any_node();
         let place = self.shared.find_on(node, &self.name).await.ok()?;
@@ -339,7 +349,8 @@ impl Passing {
         Shown::Done
     }
 
-    /// Deletes some or all of what is there: a follower that lacks more than that has to begin anew.
+    /// Deletes some or all of the records. A follower that is behind the new log start has to
+    /// restart its log there.
     async fn trim(&mut self) -> Shown {
         let Some(place) = self.find().await else {
             return Shown::NotDone;
@@ -353,16 +364,18 @@ impl Passing {
         let Some(before) = offsets.nth(dropped).or(end) else {
             return Shown::NotDone;
         };
-        // What was deleted may be there again after a failover.
+        // Deleted records may reappear after a failover.
         life.acknowledged = life.acknowledged.split_off(&before);
         match self.shared.trim(&self.name, &place, before).await {
-            // Names, not ids, say what is to be deleted: a late request would reach the next topic.
+            // The request names the topic instead of giving its id, so a late request could reach
+            // the next topic of this name.
             Err(trouble @ Trouble::Call(_)) => Shown::by(&trouble),
             Ok(()) | Err(_) => Shown::Done,
         }
     }
 
-    /// Nothing of another life may be there; at the end nothing may be missing.
+    /// Reads the topic, which must have no value of an earlier incarnation. With `is_end`, no
+    /// acknowledged value may be missing either.
     async fn read(&mut self, is_end: bool) -> Shown {
         let Some(place) = self.find().await else {
             return Shown::NotDone;

@@ -1,10 +1,10 @@
-//! What is done to a cluster, step by step.
+//! The steps that the nemesis applies to a cluster.
 //!
 //! - Pure: a seed and the terms give the same steps.
-//! - Steps name nodes by number, in an order that begins with those that have a role, such as the leader of a partition.
-//!   Which nodes these are is looked up when the step is carried out.
-//! - After each scenario everything is mended, and the cluster is left alone for a while that is sometimes too short to
-//!   recover.
+//! - Steps refer to nodes by their place in an order. The nodes with a role, such as the leader of
+//!   a partition, come first. The nemesis looks up these nodes when it runs the step.
+//! - After each scenario all faults are healed, and the cluster gets a pause that is sometimes too
+//!   short for it to recover.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,7 +21,7 @@ pub enum Fault {
     Kill,
     /// `SIGSTOP`, then `SIGCONT`.
     Pause,
-    /// Some nodes do not hear others.
+    /// Some nodes receive no traffic from others.
     Cut,
     /// Single packets get lost, or all between a node and the clients.
     Loss,
@@ -29,7 +29,7 @@ pub enum Fault {
     Delay,
     /// Single calls to the controller come late or twice, or get no answer.
     Calls,
-    /// A node loses its power: what it did not sync is gone.
+    /// A node loses power, and with it all unsynced data.
     Power,
     /// A disk hangs, fails or is full.
     Disk,
@@ -41,7 +41,8 @@ pub enum Fault {
     Move,
     /// Nodes run an older release for a while.
     Upgrade,
-    /// A disk returns something other than what was written, or a node returns from a backup.
+    /// A disk returns different bytes from those that were written, or a node is restored from a
+    /// backup.
     Damage,
 }
 
@@ -101,7 +102,7 @@ impl FromStr for Fault {
     }
 }
 
-/// What a node is to the cluster at this moment.
+/// A node's current role in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     /// Leads this key.
@@ -121,29 +122,29 @@ pub(super) enum Who {
     All,
 }
 
-/// Which connections between two nodes a cut is about.
+/// The connections between two nodes that a cut affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Traffic {
     Everything,
-    /// Followers' fetches and their answers, but nothing of the quorum and the controller.
+    /// Followers' fetches and their answers, but no traffic of the quorum or the controller.
     Records,
 }
 
 /// What is wrong with a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Disk {
-    /// Syncs do not come back.
+    /// Syncs never return.
     HangSyncs,
     FailSyncs,
     SlowSyncs,
     /// No file grows.
     Full,
-    /// Work on files with this text in their path stops after so many steps.
+    /// Work on files with this text in their path hangs after the given number of steps.
     HangAt(&'static str, u64),
 }
 
 impl Disk {
-    /// What histories call it.
+    /// The fault's name in histories.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::HangSyncs => "hang-syncs",
@@ -164,7 +165,7 @@ pub(super) enum Build {
     Older,
 }
 
-/// One thing that is done, or waited for.
+/// One action or wait of the nemesis.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// A scenario begins.
@@ -172,16 +173,16 @@ pub(super) enum Step {
     Wait(Duration),
     /// Puts the nodes in order: one with the first role, one with the second, then the others at random.
     Order([Role; 2]),
-    /// Until the node has a produce request without an answer.
+    /// Waits until the node has an unanswered produce request.
     AwaitProduce(usize),
-    /// Until the node has written a line with this text since the step before.
+    /// Waits until the node has logged a line with this text since the previous step.
     AwaitLine(usize, &'static str),
-    /// Until every partition has a leader and all its replicas in sync.
+    /// Waits until every partition has a leader and all its replicas in sync.
     AwaitWhole,
     Kill(Who),
-    /// Kills, and drops what was not synced.
+    /// Kills the nodes and drops their unsynced data.
     PowerCut(Who),
-    /// Asks to stop in order, and waits for it.
+    /// Asks the nodes to stop cleanly, and waits until they have.
     Stop(Who),
     /// Removes the data of nodes that are down.
     Wipe(Who),
@@ -194,34 +195,36 @@ pub(super) enum Step {
     Start(Who),
     Pause(Who),
     Resume(Who),
-    /// What the first send does not reach the second ones.
+    /// Blocks the traffic from the first set of nodes to the second.
     Cut(Who, Who, Traffic),
-    /// So many packets in a hundred do not arrive.
+    /// Drops this percentage of the packets.
     Lose(Who, Who, u8),
-    /// So many packets in a hundred go through a narrow queue, and come after others that were sent later.
+    /// Sends this percentage of the packets through a narrow queue, so that later packets overtake
+    /// them.
     Delay(Who, Who, u8),
-    /// Clients and the node do not hear each other.
+    /// Blocks all traffic between the clients and the nodes.
     CutClients(Who),
-    /// The wall clock is so many seconds ahead, or behind; the clocks that measure time go on.
+    /// Sets the wall clock ahead or behind by this many seconds. Monotonic clocks are not affected.
     SetClock(Who, i64),
     /// Ends all cuts, losses and delays.
     HealLinks,
-    /// What happens to calls of brokers at whichever node is the controller.
+    /// Sets how the relay treats the brokers' calls to whichever node is the controller.
     Calls(relay::Order),
     Disk(Who, Disk),
     /// Disks work again.
     HealDisks,
-    /// Clients do not ask these nodes for changes of topics until everything is mended.
+    /// Clients send no topic changes to these nodes until the next `Mend`.
     Avoid(Who),
     /// Clients whose topic was created or deleted meanwhile ask the avoided nodes about it.
     AskTheAvoided,
-    /// The preferred replicas lead, so that every node does: failovers leave all leaderships with the last survivor.
+    /// Elects the preferred replicas, so that every node leads. Otherwise failovers leave all
+    /// leaderships with the last survivor.
     SpreadLeaders,
     /// Each partition of the log workload gets other replicas: another order, other nodes, or one fewer.
     Move,
-    /// They go back to where they were at first.
+    /// Moves those partitions back to their original replicas.
     MoveBack,
-    /// Their replicas on these nodes move to the data directory with this number.
+    /// Moves the workload's replicas on these nodes to the data directory with this number.
     MoveToDirectory(Who, usize),
     /// Lowers the feature level to the first one, and waits until an older release can open every node's metadata.
     Downgrade,
@@ -231,18 +234,19 @@ pub(super) enum Step {
     Grow,
     /// The node begins to leave the cluster. `Mend` waits until it has, and lets it in again with an empty disk.
     Decommission(usize),
-    /// Every node runs the current build at its feature level, nothing is cut, disks work, the spare node has left, and
-    /// partitions are or go where they were at first.
+    /// Undoes all faults. Every node runs the current build at its feature level, no link is cut,
+    /// disks work, the spare node has left, and partitions are on, or moving to, their original
+    /// replicas.
     Mend,
 }
 
-/// What steps are drawn for.
+/// The parameters of the run for which steps are drawn.
 #[derive(Clone, Debug)]
 pub(super) struct Terms {
     pub(super) total: Duration,
     pub(super) nodes: usize,
     pub(super) keys: u64,
-    /// After so long a silent node is replaced.
+    /// The brokers' session timeout, after which a silent node is replaced.
     pub(super) session: Duration,
 }
 
@@ -260,13 +264,13 @@ impl Draft<'_> {
         self
     }
 
-    /// Waits for so many milliseconds.
+    /// Waits for a random time between `from` and `to` milliseconds.
     pub(super) fn wait(&mut self, from: u64, to: u64) -> &mut Self {
         let time = Duration::from_millis(from + self.rng.below(to.saturating_sub(from).max(1)));
         self.step(Step::Wait(time))
     }
 
-    /// Waits for so many hundredths of a session.
+    /// Waits for a random time between `from` and `to` percent of a session.
     pub(super) fn wait_sessions(&mut self, from: u64, to: u64) -> &mut Self {
         let session = u64::try_from(self.terms.session.as_millis()).unwrap_or(u64::MAX);
         self.wait(session * from / 100, session * to / 100)
@@ -302,8 +306,8 @@ impl Draft<'_> {
     }
 }
 
-/// Draws scenarios until the time is over; the last one may be cut short. Each comes as often as its weight says before all
-/// begin anew.
+/// Draws scenarios until the run's time is filled. The last one may be cut short. They are drawn in
+/// rounds, and each scenario occurs in a round as often as its weight says.
 pub(super) fn draw(terms: &Terms, scenarios: &[&Scenario], rng: &mut Rng) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut spent = Duration::ZERO;

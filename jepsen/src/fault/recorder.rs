@@ -1,7 +1,7 @@
-//! Writes the history while it happens, in both file forms.
+//! Writes the history during the run, in both file formats.
 //!
-//! An event's time is taken when it is recorded, so time and index have one order. A failed write is kept and told at
-//! the end: a run is not judged by half a history.
+//! An event's time is taken when it is recorded, so times and indexes are in the same order. A
+//! write error is kept and reported at the end, so that a run is never judged by a partial history.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -28,7 +28,7 @@ pub(super) struct Recorder {
     open: BTreeMap<u64, Action>,
     failed: Option<io::Error>,
     edn: PathBuf,
-    /// What the nemesis did, and when, since the beginning.
+    /// The steps of the nemesis, with their times since the start of the history.
     deeds: Vec<(Duration, &'static str, Datum)>,
 }
 
@@ -54,7 +54,7 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// When the history began, in the time of the process.
+    /// The process's uptime when the history began.
     pub(super) fn started(&self) -> Duration {
         self.started
     }
@@ -64,7 +64,7 @@ impl Recorder {
         Index(self.next_index)
     }
 
-    /// What the nemesis did, and when, since the history began.
+    /// The steps of the nemesis, with their times since the start of the history.
     pub(super) fn deeds(&self) -> &[(Duration, &'static str, Datum)] {
         &self.deeds
     }
@@ -87,7 +87,7 @@ impl Recorder {
         self.push(process, Kind::Info, action, Vec::new());
     }
 
-    /// Ends what is open, and the files; returns where the EDN form is.
+    /// Ends all open operations as `info`, and syncs the files. Returns the path of the EDN file.
     pub(super) fn finish(&mut self) -> io::Result<PathBuf> {
         for (process, action) in std::mem::take(&mut self.open) {
             self.push(Process::Client(process), Kind::Info, action, Vec::new());

@@ -1,5 +1,7 @@
-//! Compares the replicas of each partition after the nodes have stopped: all were in sync and nobody wrote any more, so they
-//! must hold the same batches. A difference is a fault even if no client has met it yet.
+//! Compares the replicas of each partition after the nodes have stopped.
+//!
+//! All replicas were in sync and the writes had ended, so they must hold the same batches. A
+//! difference is a bug even if no client has seen it yet.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +13,7 @@ use ottla_storage::batch::Batches;
 
 use crate::history::Key;
 
-/// What makes a batch the same on all replicas.
+/// The fields of a batch that must be equal on all replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Batch {
     first: i64,
@@ -50,7 +52,7 @@ pub(super) fn differences(
     Ok(found)
 }
 
-/// Where a node has a log.
+/// Finds a log's directory among a node's data directories.
 pub(super) fn find(dirs: &[PathBuf], log: &str) -> Option<PathBuf> {
     let mut all = dirs.iter().map(|dir| dir.join(log));
     all.find(|dir| dir.is_dir())
@@ -73,7 +75,7 @@ fn read(dir: &Path) -> Result<Vec<Batch>> {
     let mut log = Vec::new();
     for segment in segments(dir)? {
         let bytes = fs::read(&segment)?;
-        // A log that was closed in order ends with its last batch.
+        // A log that was closed cleanly has no bytes after its last batch.
         for batch in Batches::new(&bytes) {
             let batch = batch.with_context(|| format!("read {}", segment.display()))?;
             let header = batch.header();
@@ -90,7 +92,8 @@ fn read(dir: &Path) -> Result<Vec<Batch>> {
 
 type Replica = (i32, Vec<Batch>);
 
-/// The first difference. Retention may have taken different parts of the beginning.
+/// Describes the first difference between two replicas. It starts at the later of their first
+/// offsets, because retention may have deleted different amounts.
 fn difference((one, log): &Replica, (other, other_log): &Replica) -> Option<String> {
     let first = |log: &[Batch]| log.first().map_or(0, |batch| batch.first);
     let start = first(log).max(first(other_log));

@@ -11,21 +11,21 @@ use crate::w1::{Verdict, Word};
 /// The outcome of a run.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// In a word.
+    /// The overall result.
     pub result: Result,
-    /// What clients did.
+    /// The workload's name.
     pub workload: String,
-    /// What was done to the cluster: a scenario's name, or `random`.
+    /// A scenario's name, or `random`.
     pub scenario: String,
-    /// What repeats the run's choices.
+    /// The seed, which reproduces the run's choices.
     pub seed: u64,
-    /// What `ottla --version` says.
+    /// The output of `ottla --version`.
     pub build: String,
     /// How many nodes.
     pub nodes: usize,
     /// Client threads.
     pub clients: u64,
-    /// Operations a second that were asked for, all clients together.
+    /// The requested operations per second, for all clients together.
     pub rate: u32,
     /// How links were cut.
     pub network: String,
@@ -33,31 +33,32 @@ pub struct Report {
     pub has_lossy_disks: bool,
     /// Whether producers were answered only after syncs.
     pub flushes_on_ack: bool,
-    /// What the run had to do without, and why.
+    /// The features that were unavailable for this run, with the reasons.
     pub missing: Vec<String>,
     /// How long clients worked, in milliseconds.
     pub worked_ms: u64,
     /// Scenarios by name, each with how often it was begun.
     pub faults: BTreeMap<&'static str, u64>,
-    /// What happened, and how often.
+    /// The number of times that each event happened.
     pub met: BTreeMap<&'static str, u64>,
-    /// By how much leader epochs rose.
+    /// The total increase of all leader epochs.
     pub epoch_rises: u64,
-    /// Positions that a node said to be outside of its log.
+    /// The number of polls that a node answered with `OFFSET_OUT_OF_RANGE`.
     pub out_of_range: u64,
-    /// How long the cluster took to become whole after the last fault, in milliseconds; none if it never did.
+    /// The milliseconds from the last fault until all replicas were in sync. `None` if they never
+    /// were.
     pub recovered_ms: Option<u64>,
-    /// What broke a promise besides the operations.
+    /// The violations that were found outside the history of operations.
     pub problems: Vec<String>,
-    /// What should have happened and did not: such a run proves too little.
+    /// The required events that did not happen. A run with any of them proves too little.
     pub not_covered: Vec<&'static str>,
     /// What the program of `--beside` has printed, apart from its problems.
     pub beside: Vec<String>,
-    /// What the checker says.
+    /// The checker's verdict on the history.
     pub verdict: Verdict,
 }
 
-/// A run in a word.
+/// The overall result of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Result {
@@ -70,7 +71,7 @@ pub enum Result {
 }
 
 impl Result {
-    /// The word for a run with this verdict, these other problems and these gaps.
+    /// Combines the checker's verdict, the other problems and the missing events into one result.
     pub(super) fn of(verdict: &Verdict, problems: &[String], not_covered: &[&str]) -> Self {
         if verdict.verdict == Word::Invalid || !problems.is_empty() {
             Self::Invalid

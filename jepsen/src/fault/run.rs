@@ -39,23 +39,23 @@ use crate::rng::Rng;
 use crate::txn::Thread;
 use crate::{queue, w3};
 
-/// How long the cluster may take to serve at first, to become whole after a fault, which takes it two seconds, and to be
-/// read: not as long if something is known to be wrong.
+/// The timeouts for the cluster to start serving, to recover after a fault (which normally takes
+/// two seconds), and to be read. A shorter one applies if something is already known to be wrong.
 const START_WITHIN: Duration = Duration::from_mins(1);
 pub(super) const RECOVER_WITHIN: Duration = Duration::from_secs(30);
 const DRAIN_WITHIN: Duration = Duration::from_mins(1);
 const LEFTOVERS_WITHIN: Duration = Duration::from_secs(10);
-/// A cluster at rest has nothing to ask the controller for so long.
+/// A cluster at rest must go this long without a call to the controller.
 const QUIET_FOR: Duration = Duration::from_millis(500);
-/// Readers of everything at the end.
+/// The number of clients that read everything at the end.
 pub(super) const READER_COUNT: u64 = 2;
-/// Topics beside that of the log workload, by what is done to them.
+/// The number of clients with short-lived topics, for each habit.
 const HABITS: [(Habit, usize); 3] = [
     (Habit::Use, 4),
     (Habit::Recreate, 4),
     (Habit::WriteSeldom, 10),
 ];
-/// Between two tries to write to a key.
+/// The pause between two attempts to write to a key.
 const TRY_EVERY: Duration = Duration::from_millis(50);
 const CONFIG: [&str; 2] = [
     "metadata.log.max.snapshot.interval.ms=2000",
@@ -63,19 +63,19 @@ const CONFIG: [&str; 2] = [
 ];
 /// Most faults have to last for about one session of a broker, so the shorter it is, the more of them a run has.
 const SHORT_TIMEOUTS: [&str; 4] = [
-    // A busy machine holds a disk up for longer than the default.
+    // A busy machine can stall a disk for longer than the default allows.
     "log.dir.stall.ms=4000",
     "broker.session.timeout.ms=1500",
     "broker.heartbeat.interval.ms=250",
     "replica.lag.time.max.ms=1500",
 ];
 
-/// What to run.
+/// The options of a run.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The program whose `node start` is run.
     pub program: PathBuf,
-    /// The same of an older release, for rolling upgrades.
+    /// The program of an older release, for rolling upgrades.
     pub older: Option<PathBuf>,
     /// `ottla-fault` itself, which is its own guard.
     pub guard: PathBuf,
@@ -87,13 +87,13 @@ pub struct Options {
     pub seconds: u64,
     /// Operations a second, all clients together.
     pub rate: u32,
-    /// What is done: a scenario's name, or `random`.
+    /// A scenario's name, or `random`.
     pub scenario: String,
-    /// What may happen in a mix.
+    /// The kinds of faults that a mix may use.
     pub faults: Vec<Fault>,
-    /// Repeats the choices.
+    /// The seed, which reproduces the run's choices.
     pub seed: u64,
-    /// Where history, report and logs go; empty or not there yet.
+    /// The directory for the history, the report and the logs. It must be empty or not exist yet.
     pub out: PathBuf,
     /// Partitions of the topic.
     pub partitions: u32,
@@ -101,7 +101,7 @@ pub struct Options {
     pub idle_partitions: u32,
     /// Client threads.
     pub workers: u64,
-    /// How links are cut; none: as is needed and allowed.
+    /// How links are cut. `None` chooses by what the faults need and the machine allows.
     pub network: Option<NetworkKind>,
     /// `KEY=VALUE` settings of all nodes.
     pub config: Vec<String>,
@@ -113,14 +113,16 @@ pub struct Options {
     pub beside: Option<PathBuf>,
 }
 
-/// Runs and judges. Everything that was started is gone when this returns; the directory stays.
+/// Runs a workload under faults and judges it. All processes and links are gone when this returns,
+/// but the directory stays.
 ///
 /// # Errors
-/// The run could not be carried out: nothing is known of the cluster.
+/// The run could not be carried out, so there is no verdict on the cluster.
 pub fn run(options: &Options) -> Result<Report> {
     let setup = Setup::of(options)?;
     make_dir(&options.out)?;
-    // Not on stdout: that is for the report. Who does not read it misses nothing.
+    // Use stderr, because stdout is for the report. The line is only informative, so errors are
+    // ignored.
     let _ = writeln!(
         io::stderr().lock(),
         "{}, seed {}: {} s on {} nodes; the report will be {}",
@@ -355,7 +357,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     let file = File::create(&path).with_context(|| format!("create {}", path.display()))?;
     serde_json::to_writer_pretty(file, &report).context("write the report")?;
     fs::write(options.out.join("report.txt"), report.to_string()).context("write the report")?;
-    // What is wrong is looked for in the nodes' data; anything else needs no disk.
+    // Keep the nodes' data only for an invalid run, where they are needed to find the cause.
     if report.result != Outcome::Invalid
         && let Some(cluster) = Rc::into_inner(cluster)
     {
@@ -364,7 +366,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     Ok(report)
 }
 
-/// How long to wait for what the faults have held up.
+/// How long to wait for work that the faults have delayed. It is shorter once a problem is known.
 pub(super) fn patience(shared: &Shared) -> Duration {
     if shared.problems.borrow().is_empty() {
         RECOVER_WITHIN
@@ -373,13 +375,13 @@ pub(super) fn patience(shared: &Shared) -> Duration {
     }
 }
 
-/// What is wrong with a cluster that does not recover.
+/// The problem to report for a cluster that does not recover.
 pub(super) fn not_whole() -> String {
     let within = RECOVER_WITHIN.as_secs();
     format!("the cluster was not whole {within} s after the last fault")
 }
 
-/// Waits for a node that ends by itself; its last words.
+/// Waits until a node exits by itself, and returns a message with its error.
 async fn a_node_ends(cluster: &mut Cluster) -> Result<String> {
     loop {
         if let Some(last_words) = cluster.last_words()? {
@@ -407,12 +409,12 @@ fn unclear_and_written(history: &History) -> u64 {
     sent.count().try_into().unwrap_or(u64::MAX)
 }
 
-/// What the program says of itself.
+/// The version that the program reports.
 fn build(program: &Path) -> Result<String> {
     let said = Command::new(program).arg("--version").output();
     let said = said.with_context(|| format!("run {}", program.display()))?;
     let said = String::from_utf8_lossy(&said.stdout);
-    // On lossy disks `ottla-fault` runs the nodes: another name of the same build.
+    // On lossy disks `ottla-fault` runs the nodes. It is the same build under another name.
     let version = said
         .trim()
         .split_once(' ')
@@ -420,7 +422,8 @@ fn build(program: &Path) -> Result<String> {
     Ok(format!("ottla {version}"))
 }
 
-/// A cluster that is whole and has no clients goes quiet: brokers send the controller nothing but heartbeats.
+/// Checks that an intact cluster without clients goes quiet, so that brokers send the controller
+/// nothing but heartbeats.
 async fn check_quiet(shared: &Shared, cluster: &RefCell<Cluster>) -> Result<()> {
     let calls = || cluster.borrow().met().get(met::CALL).copied();
     let until = clock::uptime() + LEFTOVERS_WITHIN;
@@ -436,7 +439,7 @@ async fn check_quiet(shared: &Shared, cluster: &RefCell<Cluster>) -> Result<()> 
     Ok(())
 }
 
-/// Stops all nodes and looks whether their logs are the same.
+/// Stops all nodes and checks that their logs are the same.
 async fn compare_replicas(
     shared: &Shared,
     cluster: &RefCell<Cluster>,
@@ -476,7 +479,7 @@ impl Beside {
         self.passing = running.join_all().await;
     }
 
-    /// Once all is mended.
+    /// Runs the final checks, once all faults are healed.
     async fn finish(&mut self, until: Duration) {
         let mut running = JoinSet::new();
         for mut topic in self.passing.drain(..) {
@@ -528,7 +531,7 @@ fn cluster_options(options: &Options, setup: &Setup) -> ClusterOptions {
     }
 }
 
-/// Clients and the nemesis, until the time is over and the last operation has ended.
+/// Runs the clients and the nemesis until the time is over and the last operation has ended.
 async fn work(
     options: &Options,
     setup: &Setup,
@@ -583,13 +586,13 @@ async fn work(
     Ok((done, clients))
 }
 
-/// The workers have the first numbers, the last readers those behind them.
+/// The workers have the first thread numbers, and the final readers have the following ones.
 fn thread(options: &Options, number: u64) -> Thread {
     let count = options.workers + READER_COUNT;
     Thread { number, count }
 }
 
-/// After the faults: every key takes a value and gives everything.
+/// After the faults, writes one value to every key and reads every key completely.
 async fn read_everything(
     options: &Options,
     shared: &Rc<Shared>,
@@ -626,7 +629,7 @@ async fn read_everything(
     Ok(())
 }
 
-/// Gives turns at a steady rate. Turns that nobody took in time are not made up for.
+/// Paces operations at a steady rate. Missed turns are not made up later.
 #[derive(Debug)]
 struct Pace {
     between: Duration,

@@ -1,13 +1,14 @@
-//! The scenarios by name: what each does to a cluster, and what a run of it must have met to say anything.
+//! The named scenarios: the steps of each one, and the events that a run of it needs to be
+//! conclusive.
 
 use super::plan::{Build, Disk, Draft, Fault, Role, Step, Traffic, Who};
 use crate::lossy::HANGS_AT;
 use crate::relay::Order;
 
-/// The name of the mix of all.
+/// The name of the random mix of scenarios.
 pub const RANDOM: &str = "random";
 
-/// What a run can meet; the names stand in reports.
+/// The events that a run counts, by their names in reports.
 pub mod met {
     /// Another node became the leader of a partition.
     pub const LEADER_CHANGE: &str = "leader changes";
@@ -15,13 +16,14 @@ pub mod met {
     pub const CONTROLLER_CHANGE: &str = "controller changes";
     /// A replica fell out of sync.
     pub const ISR_SHRINK: &str = "replicas out of sync";
-    /// A replica was let in again.
+    /// A replica rejoined the ISR.
     pub const ISR_GROWTH: &str = "replicas back in sync";
     /// A follower dropped records that its leader did not have.
     pub const TRUNCATION: &str = "truncations";
     /// A node was killed, or lost its power.
     pub const DEATH: &str = "deaths";
-    /// It led or followed a partition with a produce request under way, or had just begun the work that the kill waited for.
+    /// A node died while it led or followed a partition with a produce request in flight, or just
+    /// after it began the work that the kill waited for.
     pub const AIMED_DEATH: &str = "deaths with work under way";
     /// A scenario ended early, because the node that it was to kill got no work.
     pub const KILL_LEFT_OUT: &str = "kills left out for lack of work";
@@ -49,7 +51,7 @@ pub mod met {
     pub const MOVE: &str = "moves";
     /// A wall clock was set wrong.
     pub const CLOCK_JUMP: &str = "jumps of a wall clock";
-    /// A packet between two nodes was dropped, but for those of cut links.
+    /// A packet between two nodes was dropped. Packets on cut links do not count.
     pub const LOST_PACKET: &str = "lost packets";
     /// A packet between two nodes went through the slow queue.
     pub const LATE_PACKET: &str = "late packets";
@@ -69,7 +71,7 @@ pub mod met {
     pub const EPOCH_CHECKED: &str = "leader epochs checked";
     /// An entry of the metadata log was checked.
     pub const ENTRY_CHECKED: &str = "metadata entries checked";
-    /// A replica that may lead showed that it has all that is committed.
+    /// A replica that is eligible to lead showed that it has all committed records.
     pub const REPLICA_CHECKED: &str = "log ends checked";
     /// An idle partition acknowledged a record while the faults went on.
     pub(crate) const IDLE_RECORD: &str = "records for idle partitions";
@@ -80,15 +82,15 @@ pub mod met {
 /// A scenario: steps that are drawn anew until the run is over.
 #[derive(Debug)]
 pub struct Scenario {
-    /// What it is called by.
+    /// The name on the command line and in reports.
     pub name: &'static str,
     /// What it does, in a sentence.
     pub about: &'static str,
-    /// What it needs.
+    /// The kinds of faults that it needs.
     pub faults: &'static [Fault],
-    /// A run without these says nothing.
+    /// The events without which a run is inconclusive.
     pub must_meet: &'static [&'static str],
-    /// With fewer nodes it can't be run.
+    /// The smallest number of nodes that it needs.
     pub nodes_min: usize,
     /// Whether one more node joins for a while.
     pub needs_a_spare: bool,
@@ -96,13 +98,13 @@ pub struct Scenario {
     pub flushes_on_ack: bool,
     /// Whether it is a part of the mix.
     pub is_mixed: bool,
-    /// How often it comes in the mix while one of weight 1 comes once.
+    /// Its relative frequency in the mix.
     pub weight: usize,
     pub(super) draw: fn(&mut Draft<'_>),
 }
 
 impl Scenario {
-    /// Whether only packets of real links will do.
+    /// Whether it loses or delays single packets, which needs network namespaces.
     pub fn needs_root(&self) -> bool {
         let needs = |fault: &Fault| matches!(fault, Fault::Loss | Fault::Delay);
         self.faults.iter().any(needs)
@@ -113,7 +115,7 @@ const A: Who = Who::At(0);
 const B: Who = Who::At(1);
 const OTHERS: Who = Who::AllBut(0);
 
-/// What most of them have in common.
+/// The values that most scenarios share.
 const DEFAULT: Scenario = Scenario {
     name: "",
     about: "",
@@ -127,7 +129,7 @@ const DEFAULT: Scenario = Scenario {
     draw: kill,
 };
 
-/// All of them.
+/// All scenarios.
 pub const ALL: &[Scenario] = &[
     Scenario {
         name: "kill",
@@ -452,7 +454,7 @@ pub const ALL: &[Scenario] = &[
     },
 ];
 
-/// Most often a leader, because that is where clients notice.
+/// Picks the role of a fault's target. It is most often a leader, because clients notice that most.
 fn important(draft: &mut Draft<'_>) -> Role {
     match draft.rng.below(4) {
         0 => Role::Controller,
@@ -508,7 +510,8 @@ fn isolated_node(draft: &mut Draft<'_>) {
 
 fn old_controller(draft: &mut Draft<'_>) {
     draft.step(Step::Order([Role::Controller, Role::Any]));
-    // A change that it can't make would keep it from answering anything.
+    // A change that the old controller cannot commit would keep it from answering any other
+    // request.
     draft.step(Step::Avoid(A)).wait(50, 150);
     draft.cut_both_ways(A, OTHERS);
     draft.wait_sessions(40, 80).step(Step::AskTheAvoided);
@@ -533,7 +536,7 @@ fn one_link(draft: &mut Draft<'_>) {
 fn link_to_the_controller(draft: &mut Draft<'_>) {
     let key = draft.key();
     draft.step(Step::Order([Role::Leader(key), Role::Controller]));
-    // The third node falls behind, so the leader has something to ask.
+    // The third node falls behind, so the leader has to ask for an ISR change.
     draft.step(Step::Pause(Who::At(2)));
     draft.wait_sessions(50, 95).cut(A, B, Traffic::Everything);
     draft.step(Step::AwaitLine(0, ASKS_FOR_ISR)).wait(0, 400);
@@ -545,17 +548,18 @@ fn link_to_the_controller(draft: &mut Draft<'_>) {
     draft.wait(100, 2000);
 }
 
-/// What a leader writes when it asks the controller for other in-sync sets.
+/// The text that a leader logs when it asks the controller for ISR changes.
 pub(super) const ASKS_FOR_ISR: &str = "asks for other in-sync sets";
-/// What a node writes when the controller knows its process.
+/// The text that a node logs once the controller has registered its process.
 pub(super) const REGISTERED: &str = "registered with the controller";
-/// What a follower writes when it has cut its log.
+/// The text that a follower logs when it has truncated its log.
 pub(super) const TRUNCATES: &str = "truncated the log";
 
 fn bridge(draft: &mut Draft<'_>) {
     let role = important(draft);
     draft.step(Step::Order([Role::Any, role]));
-    // The node in the first place hears all; the others are two groups by turns.
+    // The first node stays connected to all. The others are assigned alternately to two groups that
+    // are cut off from each other.
     for one in 1..draft.terms.nodes {
         for other in (one + 1..draft.terms.nodes).step_by(2) {
             let (one, other) = (Who::At(one), Who::At(other));
@@ -582,7 +586,7 @@ fn logs_that_part(draft: &mut Draft<'_>) {
     draft.cut_both_ways(A, OTHERS);
     draft.wait_sessions(110, 170).step(Step::HealLinks);
     if draft.rng.chance(40) {
-        // Its files are still being put in place.
+        // Kill the node while it is still rearranging its files after the truncation.
         draft
             .step(Step::AwaitLine(0, TRUNCATES))
             .step(Step::Kill(A));
@@ -594,23 +598,24 @@ fn logs_that_part(draft: &mut Draft<'_>) {
     draft.wait(0, 1500);
 }
 
-/// All within the time in which followers stay in sync, so that any of them may be elected.
+/// All failovers happen before a lagging follower leaves the ISR, so any follower may be elected.
 fn chained_failovers(draft: &mut Draft<'_>) {
     let key = draft.key();
     draft.step(Step::AwaitWhole).step(Step::SpreadLeaders);
     for _ in 0..3 + draft.rng.below(3) {
         draft.step(Step::Order([Role::Leader(key), Role::Follower(key)]));
-        // One follower lacks what the other has.
+        // One follower falls behind the other.
         draft.step(Step::Cut(Who::All, B, Traffic::Records));
         draft.wait(10, 300);
         if draft.rng.chance(50) {
             draft.step(Step::HealLinks);
             draft.step(Step::Cut(Who::All, Who::At(2), Traffic::Records));
-            // The first one may catch up: then the other has records, and does not know that they are committed.
+            // The first follower may catch up. The other then has records without knowing that they
+            // are committed.
             draft.wait(0, 700);
         }
         draft.step(Step::AwaitProduce(0)).step(Step::Kill(A));
-        // The quorum needs it, and it is no member any more.
+        // Restart the node at once. The quorum needs it, and it is no longer in the ISR.
         draft.step(Step::Start(A)).wait(100, 600);
     }
     draft.step(Step::HealLinks).wait(0, 500);
@@ -621,7 +626,7 @@ fn late_high_watermark(draft: &mut Draft<'_>) {
     let late = Who::At(2);
     draft.step(Step::AwaitWhole);
     draft.step(Step::Order([Role::Leader(key), Role::Follower(key)]));
-    // Nothing is committed until it is out of sync, and then everything at once.
+    // Nothing is committed until `late` leaves the ISR, and then everything is committed at once.
     draft.step(Step::Cut(A, late, Traffic::Records));
     draft.wait_sessions(75, 90);
     draft.step(Step::Cut(A, B, Traffic::Records));
@@ -645,7 +650,7 @@ fn last_replica_standing(draft: &mut Draft<'_>) {
 fn last_out_first_in(draft: &mut Draft<'_>) {
     let key = draft.key();
     let (last, other) = (B, Who::At(2));
-    // What a clean stop leaves behind must say nothing about a later end.
+    // The marker of an earlier clean stop must not make a later crash look clean.
     draft.step(Step::Stop(Who::All)).step(Step::Start(Who::All));
     draft.step(Step::AwaitWhole);
     draft.step(Step::Order([Role::Leader(key), Role::Follower(key)]));
@@ -653,9 +658,10 @@ fn last_out_first_in(draft: &mut Draft<'_>) {
     draft.wait_sessions(150, 180);
     draft.step(Step::Cut(last, A, Traffic::Records));
     draft.wait_sessions(150, 180);
-    // In order: that it lost nothing is known.
+    // `last` stops cleanly, so it is known to have lost nothing.
     draft.step(Step::Stop(last)).step(Step::PowerCut(A));
-    // The third node lives: of partitions that others lead it may have the only copy now.
+    // The third node keeps running, because it may now have the only copy of partitions that other
+    // nodes lead.
     draft.step(Step::HealLinks).step(Step::Start(A));
     draft.wait(500, 2500).step(Step::Start(last));
     draft.step(Step::Mend).step(Step::AwaitWhole);
@@ -672,14 +678,15 @@ fn quick_return(draft: &mut Draft<'_>) {
         .step(Step::Start(returns));
     if draft.rng.chance(60) {
         draft.wait(0, 600);
-        // Its page cache stays, so nothing that was acknowledged may go.
+        // A killed leader keeps its page cache, so no acknowledged record may be lost.
         draft.step(Step::Order([Role::Leader(key), Role::Any]));
         draft.step(Step::Kill(A)).wait(300, 2000);
     }
     draft.step(Step::Mend).step(Step::AwaitWhole);
 }
 
-/// Orders the nodes so that `B` is a follower whose leader is not the controller: calls to oneself pass no relay.
+/// Orders the nodes so that `B` is a follower whose leader is not the controller, because a node's
+/// calls to itself bypass the relay.
 fn follower_of_a_remote_leader(draft: &mut Draft<'_>) {
     draft.step(Step::AwaitWhole).step(Step::SpreadLeaders);
     draft.step(Step::Order([Role::Controller, Role::Any]));
@@ -696,7 +703,7 @@ fn late_isr_change(draft: &mut Draft<'_>) {
             .step(Step::AwaitLine(2, ASKS_FOR_ISR));
         draft.wait(100, 300).step(Step::PowerCut(B));
         if is_back {
-            // It does not get back what it lost.
+            // The cut keeps `B` from fetching the records that it lost.
             draft.step(Step::Cut(B, Who::All, Traffic::Records));
             draft
                 .step(Step::Start(B))
@@ -735,7 +742,7 @@ fn lost_answers(draft: &mut Draft<'_>) {
 
 fn repeated_calls(draft: &mut Draft<'_>) {
     follower_of_a_remote_leader(draft);
-    // Calls that let it in.
+    // Cause calls that add `B` to the ISR, so that the relay can repeat them later.
     draft.step(Step::Kill(B)).step(Step::Start(B));
     draft.step(Step::AwaitLine(2, ASKS_FOR_ISR)).wait(200, 400);
     draft.step(Step::Cut(B, Who::All, Traffic::Records));
@@ -745,7 +752,8 @@ fn repeated_calls(draft: &mut Draft<'_>) {
     draft.wait(500, 900);
 }
 
-/// Files that take several steps to write or replace, by a part of their path, and about how many.
+/// The files that take several steps to write or replace: a part of each path, and the approximate
+/// number of steps.
 const FILES: [(&str, u64); 6] = [
     ("leader-epoch-checkpoint", 3),
     ("cleaner-offset-checkpoint", 3),
@@ -769,7 +777,7 @@ fn half_done_files(draft: &mut Draft<'_>) {
     draft.step(Step::AwaitWhole);
 }
 
-/// `A` dies where its disk has stopped it, and comes back.
+/// Kills `A` at the point where its disk hangs, and restarts it.
 fn die_half_way(draft: &mut Draft<'_>) {
     let death = if draft.rng.chance(40) {
         Step::PowerCut(A)
@@ -808,7 +816,7 @@ fn hanging_disk(draft: &mut Draft<'_>) {
     draft.step(Step::Order([role, Role::Any]));
     draft.step(Step::Disk(A, Disk::HangSyncs)).wait(200, 7000);
     if draft.rng.chance(50) {
-        // What was being written may be there in part.
+        // The write in progress may survive only in part.
         draft.step(Step::PowerCut(A));
     }
     draft.step(Step::HealDisks).wait(0, 1000);
@@ -921,7 +929,7 @@ fn moves(draft: &mut Draft<'_>) {
         draft.step(Step::Order([role, Role::Any]));
         draft.step(Step::Move).wait(0, 300);
         draft.step(Step::AwaitProduce(0)).step(Step::Kill(A));
-        // Another target, with a node in it that can't catch up.
+        // Move to a new target while one node is down and cannot catch up.
         draft.wait(200, 800).step(Step::Move);
         draft.step(Step::Start(A)).wait(0, 1000);
     }
@@ -975,7 +983,7 @@ fn jumping_clocks(draft: &mut Draft<'_>) {
     for _ in 0..2 {
         // Up to two hours: a record from more than one hour ahead is refused.
         let seconds = i64::try_from(draft.rng.below(14_400)).unwrap_or(0) - 7_200;
-        // It takes a node up to a second to see it.
+        // A node takes up to a second to see the new time.
         draft.step(Step::SetClock(A, seconds)).wait(1_100, 3_000);
     }
 }

@@ -1,4 +1,5 @@
-//! What a run is made of on this machine. What is missing for it is said: it is never replaced in silence.
+//! Works out what a run can use on this machine. Anything missing is reported, never silently
+//! replaced.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +12,7 @@ use super::scenario::{self, Scenario, met};
 use super::workload::Workload;
 use crate::txn;
 
-/// See the module.
+/// The scenarios of a run and the means to carry them out.
 #[derive(Debug)]
 pub(super) struct Setup {
     pub(super) scenarios: Vec<&'static Scenario>,
@@ -19,14 +20,15 @@ pub(super) struct Setup {
     pub(super) network: NetworkKind,
     /// `ottla-fault` of the same build as the nodes, if their disks lose what was not synced.
     pub(super) lossy: Option<PathBuf>,
-    /// The library that has wall clocks jump.
+    /// The path of libfaketime, which makes wall clocks jump.
     pub(super) faketime: Option<PathBuf>,
-    /// What the run has to do without, and why.
+    /// The features that are unavailable for this run, with the reasons.
     pub(super) missing: Vec<String>,
 }
 
 impl Setup {
-    /// What can be done of what was asked for. A scenario that was asked for by name is done whole or not at all.
+    /// Reduces the requested faults to those that are possible here. A scenario that was requested
+    /// by name runs completely or not at all.
     pub(super) fn of(options: &Options) -> Result<Self> {
         let program = &options.program;
         ensure!(
@@ -141,7 +143,7 @@ fn check_workload(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// What every mix has to meet.
+/// The events that every mix needs to be conclusive.
 fn must_meet(faults: &[Fault], nodes: usize) -> Vec<&'static str> {
     let mut all = Vec::new();
     if nodes > 1 && !faults.is_empty() {

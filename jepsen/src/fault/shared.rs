@@ -1,4 +1,5 @@
-//! What all clients of a run share, on one thread: the view of the cluster, the history, the values not yet used.
+//! The state that all clients of a run share on one thread: the view of the cluster, the history,
+//! and the source of unique values.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -31,16 +32,17 @@ pub(super) const TOPIC: &str = "w1";
 /// How often each node is asked for metadata, and how long an answer may take.
 const REFRESH_EVERY: Duration = Duration::from_millis(250);
 const REFRESH_WITHIN: Duration = Duration::from_millis(500);
-/// How often it is looked whether the cluster is whole.
+/// How often to check whether the cluster is whole.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// The cluster is whole if it seems so for this long: a node that lags behind tells of replicas that were in sync.
+/// The cluster counts as whole only after it has seemed so for this long, because a lagging node
+/// reports outdated ISRs.
 const WHOLE_FOR: Duration = Duration::from_secs(1);
-/// What a node said is forgotten after this: it may be down, or know less by now.
+/// A node's report expires after this time, because the node may be down or out of date by then.
 const NEWS_FOR: Duration = Duration::from_secs(2);
-/// Where the members of the quorum are asked for.
+/// The topic name under which `DescribeQuorum` lists the members of the quorum.
 const QUORUM_TOPIC: &str = "__cluster_metadata";
 
-/// See the module.
+/// The state that all clients of a run share.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) addresses: BTreeMap<i32, SocketAddr>,
@@ -52,33 +54,34 @@ pub(super) struct Shared {
     /// Whether partitions remember every idempotent producer until the run ends. Otherwise a retry may be stored twice.
     pub(super) keeps_producers: bool,
     pub(super) view: RefCell<View>,
-    /// Somebody met a node that is not the leader any more.
+    /// Notified when a client finds that a node is no longer the leader.
     pub(super) stale: Notify,
     pub(super) recorder: RefCell<Recorder>,
-    /// A produce request has gone out.
+    /// Notified when a produce request has been sent.
     pub(super) sent: Notify,
     /// Requests without an answer, by node and kind.
     under_way: RefCell<BTreeMap<(i32, Verb), usize>>,
     /// Produce requests without an answer, by key.
     sending: RefCell<BTreeMap<Key, usize>>,
-    /// What happened how often, by the names of [`met`].
+    /// The number of times that each event happened, by the names of [`met`].
     pub(super) met: RefCell<BTreeMap<&'static str, u64>>,
-    /// When clients and faults end, in the time of the process.
+    /// The process's uptime at which clients and faults stop.
     pub(super) until: Cell<Duration>,
-    /// What breaks a promise and is no operation's business.
+    /// The violations that were found outside the history of operations.
     pub(super) problems: RefCell<Vec<String>>,
-    /// Positions that a node said to be outside of its log.
+    /// The number of polls that a node answered with `OFFSET_OUT_OF_RANGE`.
     pub(super) out_of_range: RefCell<u64>,
     values: Cell<i64>,
     turn: Cell<usize>,
     pub(super) leaders: RefCell<Leaders>,
-    /// Nodes that are not asked for changes of topics now.
+    /// The nodes to which clients currently send no topic changes.
     pub(super) avoided: RefCell<Vec<i32>>,
     /// Whether clients ask the avoided nodes after all, if their own topic was created or deleted since.
     pub(super) are_avoided_asked: Cell<bool>,
-    /// The latest leader epoch that was told of each partition outside the log workload.
+    /// The latest reported leader epoch of each partition outside the log workload.
     pub(super) leader_epochs: RefCell<BTreeMap<(Uuid, i32), i32>>,
-    /// Whether all replicas of all topics are in sync and the quorum has its voters, by the node that said so, and when.
+    /// Each node's latest report, with its time, of whether all replicas of all topics are in sync
+    /// and the quorum has its voters.
     whole: RefCell<BTreeMap<SocketAddr, (Duration, bool)>>,
     ends: RefCell<BTreeMap<Key, u64>>,
 }
@@ -118,30 +121,32 @@ impl Shared {
         }
     }
 
-    /// A value that no key ever got: one that turns up in another key's log is nobody's there.
+    /// Returns a value that is unique across all keys, so a value that turns up in the wrong key's
+    /// log is detected as a phantom.
     pub(super) fn next_value(&self) -> Value {
         self.values.update(|value| value + 1);
         Value(self.values.get())
     }
 
-    /// Whether clients and faults end: what the logs say of the first problem is lost if they go on.
+    /// Whether clients and faults should stop. They stop at the first problem, because its traces
+    /// in the logs would otherwise be lost.
     pub(super) fn is_over(&self) -> bool {
         clock::uptime() >= self.until.get() || !self.problems.borrow().is_empty()
     }
 
-    /// An offset was acknowledged or read: the log reaches beyond it for ever.
+    /// Records that an offset was acknowledged or read. The log must extend beyond it from now on.
     pub(super) fn saw(&self, key: Key, offset: Offset) {
         let mut ends = self.ends.borrow_mut();
         let end = ends.entry(key).or_default();
         *end = (*end).max(offset.0 + 1);
     }
 
-    /// Behind the last offset that was acknowledged or read.
+    /// The offset after the last one that was acknowledged or read.
     pub(super) fn end(&self, key: Key) -> u64 {
         self.ends.borrow().get(&key).copied().unwrap_or_default()
     }
 
-    /// A request to send or to poll has gone out to a node.
+    /// Records that a send or poll request is in flight to a node.
     pub(super) fn began_at(&self, node: i32, (verb, key): (Verb, Key)) {
         let mut under_way = self.under_way.borrow_mut();
         *under_way.entry((node, verb)).or_default() += 1;
@@ -151,7 +156,7 @@ impl Shared {
         }
     }
 
-    /// It is answered, or given up.
+    /// Records that such a request was answered or abandoned.
     pub(super) fn ended_at(&self, node: i32, (verb, key): (Verb, Key)) {
         if verb == Verb::Send {
             self.sending
@@ -183,7 +188,7 @@ impl Shared {
             .any(|(key, count)| *count > 0 && is_there(*key))
     }
 
-    /// Something happened that a scenario asks for.
+    /// Counts an event that a scenario may require.
     pub(super) fn meet(&self, event: &'static str) {
         *self.met.borrow_mut().entry(event).or_default() += 1;
     }
@@ -191,14 +196,14 @@ impl Shared {
     pub(super) fn problem(&self, problem: String) {
         let mut problems = self.problems.borrow_mut();
         if !problems.contains(&problem) {
-            // When it was found tells what it has to do with.
+            // Record the problem in the history, because its time shows which fault caused it.
             let mut recorder = self.recorder.borrow_mut();
             recorder.nemesis("problem", Datum::Text(problem.clone()));
             problems.push(problem);
         }
     }
 
-    /// One node after the other.
+    /// Returns the cluster's nodes in round-robin order.
     pub(super) fn any_node(&self) -> i32 {
         let turn = self.turn.replace(self.turn.get().wrapping_add(1));
         let members = self.members.borrow();
@@ -208,8 +213,9 @@ impl Shared {
             .unwrap_or(0)
     }
 
-    /// A node to ask for a change of a topic. `has_changed`: the topic was created or deleted since nodes are avoided, so an
-    /// avoided node that does not know it is behind gives a wrong answer.
+    /// Picks a node for a topic change. `has_changed` says that the topic was created or deleted
+    /// since clients began to avoid nodes. An avoided node that is unaware of being behind would
+    /// then give a wrong answer.
     pub(super) fn any_admin(&self, has_changed: bool) -> Option<i32> {
         let avoided = self.avoided.borrow();
         if has_changed && self.are_avoided_asked.get() {
@@ -219,7 +225,7 @@ impl Shared {
         nodes.find(|node| !avoided.contains(node))
     }
 
-    /// Creates a topic; tried again until a node does it or `within` is over.
+    /// Creates a topic, retrying until a node succeeds or `within` has passed.
     pub(super) async fn create_topic(
         &self,
         topic: (&str, i32, i16),
@@ -239,13 +245,14 @@ impl Shared {
         bail!("topic {} could not be created: {last:?}", topic.0)
     }
 
-    /// How long it took until every partition had a leader and all replicas in sync; none if it took longer than `within`.
+    /// Waits until every partition has a leader and all replicas in sync, and returns how long that
+    /// took. Returns `None` after `within`.
     pub(super) async fn become_whole(
         &self,
         replication: usize,
         within: Duration,
     ) -> Option<Duration> {
-        // What a node said before the last fault may be the word of a process that is gone.
+        // A report from before the last fault may come from a process that no longer exists.
         self.whole.take();
         let began = clock::uptime();
         let mut since = None;
@@ -266,7 +273,7 @@ impl Shared {
         }
     }
 
-    /// Asks one node for metadata, again and again.
+    /// Polls one node for metadata, without end.
     pub(super) async fn follow(self: Rc<Self>, address: SocketAddr) {
         let mut connection = None;
         loop {
@@ -276,7 +283,8 @@ impl Shared {
             {
                 connection = None;
             }
-            // Every node is asked at once when one was found out to be no leader; not more often than this.
+            // A client that finds a stale leader triggers an immediate refresh from every node.
+            // This sleep limits the rate of those refreshes.
             sleep(Duration::from_millis(20)).await;
             let _ = timeout(REFRESH_EVERY, self.stale.notified()).await;
         }
@@ -295,8 +303,8 @@ impl Shared {
         }
     }
 
-    /// Whether every node has said lately that no topic lacks a replica. A power cut costs nothing then; if one is still
-    /// missing elsewhere, it may cost what was acknowledged.
+    /// Whether every node has recently reported that no topic lacks a replica. Only then is a power
+    /// cut safe. If a replica is still missing anywhere, a power cut may lose acknowledged records.
     fn do_all_say_whole(&self, now: Duration) -> bool {
         let whole = self.whole.borrow();
         let is_news = |at: Duration| now.saturating_sub(at) < NEWS_FOR;
@@ -345,7 +353,8 @@ impl Shared {
         let response = answer.decode()?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let quorum = partitions.next();
-        // A new disk has its replicas before it has its vote. Another disk that is lost meanwhile ends the quorum.
+        // A node with a new disk gets its replicas back before its vote. Losing another disk in
+        // between would destroy the quorum.
         let has_voters =
             quorum.is_some_and(|told| told.current_voters.len() >= self.addresses.len().min(3));
         self.whole

@@ -216,7 +216,7 @@ impl Sweep {
 }
 
 fn print_row([role, fault, records, stall, result, rest]: [&str; 6]) {
-    // The sweep's last line reports a closed output.
+    // If stdout is closed, writing the sweep's last line reports the error.
     let _ = writeln!(
         io::stdout(),
         "{role:<21}{fault:<20}{records:>7}{stall:>8}  {result:<8}{rest}"

@@ -28,7 +28,7 @@ use super::outcome::Trouble;
 use super::shared::Shared;
 use super::worker::read_records;
 
-/// How long a node may work on an admin request; a little later the client gives up.
+/// How long a node may work on an admin request. The client times out a little later.
 pub(super) const ADMIN_WITHIN: Duration = Duration::from_secs(4);
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 pub(super) const DATA_WITHIN: Duration = Duration::from_secs(2);
@@ -36,7 +36,7 @@ pub(super) const DATA_WITHIN: Duration = Duration::from_secs(2);
 const PRODUCE_HELD: Duration = Duration::from_millis(1500);
 const READ_BYTES: i32 = 64 << 20;
 
-/// Where a partition is.
+/// A partition, with its leader and leader epoch.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
     pub(super) id: Uuid,
@@ -45,7 +45,7 @@ pub(super) struct Place {
     pub(super) epoch: i32,
 }
 
-/// Batches for one partition.
+/// Builds a produce request with batches for one partition.
 pub(super) fn produce_request(
     (topic, id): (&str, Uuid),
     partition: i32,
@@ -85,7 +85,7 @@ impl Shared {
         answer.map_err(Trouble::Call)
     }
 
-    /// Asks a node to create a topic; its id.
+    /// Asks a node to create a topic, and returns the topic's id.
     pub(super) async fn create_on(
         &self,
         node: i32,
@@ -163,12 +163,13 @@ impl Shared {
         self.ask(node, &request, DATA_WITHIN).await
     }
 
-    /// Where the first partition of a topic is.
+    /// Finds the leader of a topic's first partition, according to `node`.
     pub(super) async fn find_on(&self, node: i32, name: &str) -> Result<Place, Trouble> {
         self.find_partition_on(node, name, 0).await
     }
 
-    /// Where a partition is, as far as a node knows. As any client, this one does not go back to a leader that it knows to be deposed.
+    /// Finds a partition's leader, according to `node`. Like any client, this one never returns to
+    /// a leader that it knows to be deposed.
     pub(super) async fn find_partition_on(
         &self,
         node: i32,
@@ -201,7 +202,7 @@ impl Shared {
         })
     }
 
-    /// Appends a batch to a topic; where it begins.
+    /// Appends a batch to a topic, and returns its base offset.
     pub(super) async fn append_to(
         &self,
         name: &str,
@@ -222,7 +223,7 @@ impl Shared {
         Ok(told.map_or(-1, |told| told.base_offset))
     }
 
-    /// Deletes what is below an offset.
+    /// Deletes the records below the offset `before`.
     pub(super) async fn trim(&self, name: &str, place: &Place, before: i64) -> Result<(), Trouble> {
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
@@ -241,7 +242,7 @@ impl Shared {
         accepted(told.map(|told| told.error_code))
     }
 
-    /// Where a topic's log begins.
+    /// Returns the log start offset.
     async fn start_of(&self, name: &str, place: &Place) -> Result<i64, Trouble> {
         let request = ListOffsetsRequest {
             replica_id: -1,
@@ -250,7 +251,7 @@ impl Shared {
                 partitions: vec![ListOffsetsPartition {
                     partition_index: place.partition,
                     current_leader_epoch: place.epoch,
-                    // The earliest.
+                    // -2 asks for the earliest offset.
                     timestamp: -2,
                 }],
             }],
@@ -285,7 +286,7 @@ impl Shared {
         }
     }
 
-    /// What a topic holds from an offset on.
+    /// Fetches a partition's batches from `offset` on, with one request.
     async fn read_from(&self, name: &str, place: &Place, offset: i64) -> Result<Vec<u8>, Trouble> {
         let request = FetchRequest {
             max_wait_ms: 0,

@@ -1,7 +1,7 @@
-//! What clients know of the cluster: who leads which partition, as far as metadata told.
+//! The clients' view of the cluster: the leader of each partition, according to the metadata.
 //!
-//! - Pure. A node that lags behind tells old news: a partition's state is replaced only by one of the same or a
-//!   later leader epoch.
+//! - Pure. A lagging node reports stale metadata, so a partition's state is replaced only by a
+//!   state of the same or a later leader epoch.
 //! - A change of leader counts once, when a later epoch has another leader than the last one known.
 
 use std::time::Duration;
@@ -20,13 +20,13 @@ pub(super) struct View {
     controller_epoch: i32,
     /// How often another node became the leader of a partition.
     pub(super) leader_changes: u64,
-    /// By how much leader epochs rose, all partitions together.
+    /// The total increase of all partitions' leader epochs.
     pub(super) epoch_rises: u64,
-    /// Every state that was told, with its partition and when it came.
+    /// Every change of state that was reported, with its time and its partition.
     pub(super) changes: Vec<(Duration, usize, Partition)>,
 }
 
-/// One partition as it was told last.
+/// The last reported state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Partition {
     pub(super) leader: Option<i32>,
@@ -38,7 +38,7 @@ pub(super) struct Partition {
 }
 
 impl View {
-    /// A topic with so many partitions, of which nothing is known.
+    /// A view of a topic with `partition_count` partitions, about which nothing is known yet.
     pub(super) fn new(partition_count: usize) -> Self {
         let unknown = Partition {
             leader_epoch: -1,
@@ -50,7 +50,7 @@ impl View {
         }
     }
 
-    /// Takes in who leads the quorum in which term; whether that is another controller.
+    /// Records the quorum's leader in a term. Returns whether the controller has changed.
     pub(super) fn learn_controller(&mut self, leader: i32, epoch: i32) -> bool {
         if leader < 0 || epoch < self.controller_epoch {
             return false;
@@ -60,7 +60,7 @@ impl View {
         before.is_some_and(|before| before != leader)
     }
 
-    /// Takes in what a node says.
+    /// Updates the view from a node's metadata.
     pub(super) fn learn(&mut self, now: Duration, topic: &MetadataResponseTopic<'_>) {
         self.topic_id = topic.topic_id;
         for told in &topic.partitions {
@@ -108,7 +108,7 @@ impl View {
         self.partitions.get(usize::try_from(key.0).ok()?)
     }
 
-    /// Who leads a key.
+    /// The leader of a key's partition.
     pub(super) fn leader(&self, key: Key) -> Option<i32> {
         self.partition(key)?.leader
     }

@@ -1,9 +1,10 @@
-//! A client thread of the workload: one operation after the other, as one process after the other.
+//! A client thread of the workload. It runs one operation at a time, as a series of processes.
 //!
-//! - An operation of unknown outcome ends its process: the next one has a new number, new connections and a consumer
-//!   that was assigned anew.
-//! - One attempt per operation, but for idempotent producers, which are half of them: they send a batch without a clear answer
-//!   again, as Kafka's clients do. What is learnt (another leader) serves the next one.
+//! - An operation of unknown outcome ends its process. The next process has a new number, new
+//!   connections and a newly assigned consumer.
+//! - Half of the producers are idempotent, and resend a batch that has no clear answer, as Kafka's
+//!   clients do. All other operations get one attempt, and a new leader that they discover is used
+//!   by the next operation.
 //! - A position moves only when the poll that read up to it is recorded as ok.
 
 use std::cell::Cell;
@@ -36,24 +37,25 @@ const PRODUCE_WITHIN: Duration = Duration::from_secs(3);
 /// How long an idempotent producer repeats a batch, and the pause between two attempts.
 const REPEATED_FOR: Duration = Duration::from_secs(4);
 const REPEAT_PAUSE: Duration = Duration::from_millis(50);
-/// The same for fetches.
+/// How long a node may hold a fetch, and how long the client waits for its answer.
 const FETCH_HELD: Duration = Duration::from_millis(50);
 const FETCH_WITHIN: Duration = Duration::from_millis(1500);
 /// How long connecting may take.
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);
-/// Bytes of one partition in an answer.
+/// The maximum number of bytes of one partition in an answer.
 const PARTITION_BYTES: i32 = 256 << 10;
 /// The most values of one send.
 const BATCH_MAX: u64 = 3;
-/// How often in a hundred a new process reads again what the last one has read, and how many records of a key at most: if
-/// it read all of them each time, histories would grow with the square of their time.
+/// The percentage of new processes that reread their predecessor's records, and the maximum number
+/// of records per key that they reread. Rereading everything each time would make histories grow
+/// quadratically.
 const REWIND_PERCENT: u64 = 10;
 const REWIND_MAX: u64 = 2000;
-/// One in so many clients at most waits for the answer of one node to one kind of request.
+/// At most one in this many clients waits for one node to answer one kind of request.
 const WAITING_PART: u64 = 6;
-/// Keys that are looked at for one whose leader is not busy.
+/// The number of keys to try when looking for one whose leader is not busy.
 const KEY_TRIES: usize = 10;
-/// Between two tries of the last readers.
+/// The pause between two attempts of the final readers.
 const DRAIN_PAUSE: Duration = Duration::from_millis(50);
 
 /// A client thread.
@@ -62,7 +64,7 @@ pub(super) struct Worker {
     shared: Rc<Shared>,
     rng: Rng,
     process: u64,
-    /// How many numbers of processes there are to one thread's next one.
+    /// The difference between two successive process numbers of one thread.
     stride: u64,
     connections: BTreeMap<i32, Connection>,
     positions: BTreeMap<Key, u64>,
@@ -79,7 +81,7 @@ struct Producer {
     sequences: BTreeMap<Key, i32>,
 }
 
-/// What a poll brought: records, and the positions behind them.
+/// The result of a poll: the records, and the positions after them.
 type Polled = (Vec<(Key, Vec<Record>)>, BTreeMap<Key, u64>);
 
 impl Worker {
@@ -99,7 +101,7 @@ impl Worker {
         }
     }
 
-    /// One operation: half of them sends, half of them polls.
+    /// Runs one operation. Half of the operations are sends, and half are polls.
     pub(super) async fn step(&mut self) {
         if !self.is_assigned {
             let rewinds = self.positions.is_empty() || self.rng.chance(REWIND_PERCENT);
@@ -124,12 +126,13 @@ impl Worker {
         }
     }
 
-    /// Sends one value to a key; whether it was acknowledged.
+    /// Sends one value to a key, and returns whether it was acknowledged.
     pub(super) async fn send_one(&mut self, key: Key) -> bool {
         self.send(key, 1).await
     }
 
-    /// Reads every key from its beginning to its end, then polls once more. Tells whether it got there in time.
+    /// Reads every key from its beginning to its end, then polls once more. Returns whether it
+    /// finished in time.
     pub(super) async fn drain(&mut self, until: Duration) -> bool {
         self.assign(BTreeMap::new());
         let mut left = self.shared.keys.clone();
@@ -139,7 +142,8 @@ impl Worker {
                 left.clone_from(&self.shared.keys);
             }
             let Some(&key) = left.first() else {
-                // The public checker calls what the very last poll reads first unseen.
+                // Poll once more, because Jepsen's public checker reports a value as unseen if the
+                // very last poll is the first to read it.
                 if self.poll(self.any_key_of_all()).await {
                     return true;
                 }
@@ -169,8 +173,8 @@ impl Worker {
         false
     }
 
-    /// A key whose leader is not asked by many already: clients that all wait for a node that is cut off would leave the
-    /// others without work.
+    /// Picks a key whose leader does not have many requests in flight. If all clients waited for a
+    /// node that is cut off, the other nodes would get no work.
     fn any_key(&mut self, verb: Verb) -> Key {
         let many = usize::try_from(self.stride / WAITING_PART).unwrap_or(usize::MAX);
         let mut key = Key(0);
@@ -198,7 +202,7 @@ impl Worker {
         recorder.client(self.process, kind, action, notes);
     }
 
-    /// Begins to read; a key without a position from its beginning.
+    /// Assigns all keys to the consumer. A key without a position is read from its beginning.
     fn assign(&mut self, positions: BTreeMap<Key, u64>) {
         let action = Action::Assign(self.shared.keys.clone());
         let is_beginning = positions.values().all(|position| *position == 0);
@@ -212,7 +216,7 @@ impl Worker {
         self.record(Kind::Ok, action, notes);
     }
 
-    /// The process is over; the next operation is another's.
+    /// Ends the current process. The next operation belongs to a new one.
     fn end_process(&mut self) {
         self.process += self.stride;
         self.connections.clear();
@@ -260,7 +264,7 @@ impl Worker {
         }
     }
 
-    /// Asks a node, and counts the request while it has no answer.
+    /// Sends a request to a node, and counts it as in flight until the call ends.
     async fn call<R: Request>(
         &self,
         node: i32,
@@ -284,7 +288,8 @@ impl Worker {
         answer.map_err(Trouble::Call)
     }
 
-    /// The offset of the first value, if it was told; or how the operation ends. Without a sequence there is one attempt.
+    /// Produces a batch. Returns the offset of its first value if the broker gave one, or else the
+    /// failed operation's outcome and error. Without a sequence there is only one attempt.
     async fn produce(
         &mut self,
         key: Key,
@@ -304,15 +309,16 @@ impl Worker {
         loop {
             let trouble = match self.attempt(key, &batch).await {
                 Ok(base) => return Ok(base),
-                // It is there already; where, is forgotten.
+                // The batch is already in the log, but the broker no longer knows its offset.
                 Err(Trouble::Refused(ErrorCode::DuplicateSequenceNumber)) => return Ok(None),
                 Err(trouble) => trouble,
             };
-            // What may be written by one attempt is not unwritten by the next one.
+            // Once an attempt may have written the batch, a later failure cannot make the outcome
+            // `fail`.
             if trouble.of_send() == Kind::Info {
                 kind = Kind::Info;
             }
-            // A leader that is deposed and does not know it yet may lack the batch before.
+            // A deposed leader that does not know it yet may lack the previous batch.
             let is_out_of_sequence = matches!(
                 trouble,
                 Trouble::Refused(ErrorCode::OutOfOrderSequenceNumber)
@@ -354,7 +360,7 @@ impl Worker {
         Ok(u64::try_from(told.base_offset).ok())
     }
 
-    /// Polls the keys that `key`'s leader leads; whether that worked.
+    /// Polls all keys that share `key`'s leader, and returns whether the poll succeeded.
     async fn poll(&mut self, key: Key) -> bool {
         let action = |polled| Action::MicroOps(Verb::Poll, vec![MicroOp::Poll(polled)]);
         self.record(Kind::Invoke, action(None), Vec::new());
@@ -457,7 +463,7 @@ impl Worker {
         }
     }
 
-    /// Where a key's log ends for readers.
+    /// The end of a key's log for consumers, which is its high watermark.
     async fn end_of(&mut self, key: Key) -> Option<u64> {
         let (leader, epoch) = {
             let view = self.shared.view.borrow();
@@ -471,7 +477,7 @@ impl Worker {
                 partitions: vec![ListOffsetsPartition {
                     partition_index: partition(key),
                     current_leader_epoch: epoch,
-                    // The latest.
+                    // -1 asks for the latest offset.
                     timestamp: -1,
                 }],
             }],
@@ -490,8 +496,9 @@ impl Worker {
         u64::try_from(told.offset).ok()
     }
 
-    /// Takes the connection to a node; who is done with it puts it back. One that is known to be closed is not used: what
-    /// was sent there would be of unknown outcome though nobody got it.
+    /// Takes the connection to a node, which the caller puts back after use. A connection that is
+    /// known to be closed is replaced, because a request on it would have an unknown outcome
+    /// although no node received it.
     async fn connection(&mut self, node: i32) -> Result<Connection, Trouble> {
         let known = self.connections.remove(&node);
         if let Some(mut open) = known
@@ -547,14 +554,14 @@ fn aged_batch(
     builder.build().map_err(|error| garbled(&error.to_string()))
 }
 
-/// The records from `position` on, and the position behind the last whole batch.
+/// Returns the records from `position` on, and the position after the last complete batch.
 pub(super) fn read_records(bytes: &[u8], mut position: u64) -> Result<(Vec<Record>, u64), String> {
     let from = position;
     let mut records = Vec::new();
     for batch in Batches::new(bytes) {
         let batch = match batch {
             Ok(batch) => batch,
-            // A node may cut the last batch.
+            // A node may truncate the last batch of an answer.
             Err(error) if error.is_truncation() => break,
             Err(error) => return Err(error.to_string()),
         };

@@ -36,7 +36,7 @@ pub enum Workload {
 impl Workload {
     const ALL: [Self; 4] = [Self::W1, Self::W3, Self::W4, Self::Queue];
 
-    /// The one that has made a history.
+    /// Infers which workload produced a history.
     pub fn of(history: &History) -> Self {
         let mut attempts = history.attempts().iter();
         if w4::Levels::of(history).is_some() {

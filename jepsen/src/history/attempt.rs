@@ -1,8 +1,9 @@
-//! Beginnings joined with their ends: what a checker looks at.
+//! Joins each operation's invocation with its completion, which is the form that checkers use.
 //!
-//! A [`History`] holds the operations of clients in the order in which they began. Everything that makes a history
-//! unjudgeable (a gap in the indexes, time that goes back, a process that does two things at once or comes back
-//! after its end, an end that does not fit its beginning) is refused while it is built.
+//! A [`History`] holds the clients' operations in the order in which they began. The builder
+//! rejects anything that would make a history impossible to judge: a gap in the indexes, time that
+//! goes back, a process that does two things at once or returns after its end, or a completion that
+//! does not match its invocation.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -12,7 +13,7 @@ use super::{
     Action, Datum, Index, Key, Kind, MicroOp, Name, Note, Offset, Operation, Process, Record, Value,
 };
 
-/// When something happened: the order is that of the indexes.
+/// The time of an event. Moments are ordered by their indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment {
     /// The event's position in the history.
@@ -21,14 +22,14 @@ pub struct Moment {
     pub time: u64,
 }
 
-/// What became of an operation.
+/// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
     /// It took effect.
     Ok,
     /// It had no effect.
     Fail,
-    /// Nobody knows; also if it never ended.
+    /// The outcome is unknown, or the operation never ended.
     Info,
 }
 
@@ -39,11 +40,10 @@ pub struct Attempt {
     pub invoked: Moment,
     /// Its end, if it ended.
     pub completed: Option<Moment>,
-    /// What became of it.
     pub outcome: Outcome,
     /// The client.
     pub process: u64,
-    /// What it did, as its end told it; as its beginning told it if it never ended.
+    /// The action as recorded at its completion, or at its invocation if it never ended.
     pub action: Action,
     /// Keys that the client gained or lost meanwhile.
     pub rebalanced: Vec<Key>,
@@ -52,7 +52,7 @@ pub struct Attempt {
 }
 
 impl Attempt {
-    /// The event that tells most of it: its end, or its beginning if it never ended.
+    /// The index of its completion, or of its invocation if it never ended.
     pub fn index(&self) -> Index {
         self.completed.unwrap_or(self.invoked).index
     }
@@ -65,7 +65,7 @@ impl Attempt {
         }
     }
 
-    /// What it sent, in order, with the offsets that it was told.
+    /// The values that it sent, in order, with the offsets that the broker reported.
     pub fn sent(&self) -> impl Iterator<Item = (Key, Option<Offset>, Value)> {
         self.micro_ops()
             .iter()
@@ -98,7 +98,7 @@ pub struct History {
 }
 
 impl History {
-    /// Reads a file, whose name says its format.
+    /// Reads a history file. The file name determines the format.
     ///
     /// # Errors
     /// The first line that is no operation, or that contradicts an earlier one.
@@ -114,63 +114,63 @@ impl History {
         Ok(builder.finish())
     }
 
-    /// Each operation once.
+    /// The operations, with one entry each.
     pub fn attempts(&self) -> &[Attempt] {
         &self.attempts
     }
 
-    /// Whether the run said when it began, and did not come to its end: not everything was read.
+    /// Whether the run recorded its start but not its end, in which case not everything was read.
     pub fn is_cut_off(&self) -> bool {
         self.is_cut_off
     }
 }
 
-/// Why an operation cannot stand where it stands.
+/// Why an operation is invalid at its place in the history.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DisorderError {
-    /// A line is missing, or it stands twice.
+    /// A line is missing or repeated.
     #[error("operation {} stands where {} is due: lines are missing, or in another order", found.0, expected.0)]
     Index {
         /// The next index.
         expected: Index,
-        /// What stands there.
+        /// The index that was found.
         found: Index,
     },
-    /// Events stand in real-time order.
+    /// Events must be in real-time order.
     #[error("time {found} after {before}")]
     Time {
         /// The time of the line before.
         before: u64,
-        /// What stands there.
+        /// The time that was found.
         found: u64,
     },
-    /// One thing at a time.
+    /// A process may have only one open operation.
     #[error("process {process} begins something while something is open")]
     AlreadyOpen {
-        /// Who.
+        /// The process's number.
         process: u64,
     },
-    /// An end needs a beginning.
+    /// A completion has no invocation.
     #[error("process {process} ends something that it did not begin")]
     NotOpen {
-        /// Who.
+        /// The process's number.
         process: u64,
     },
     /// An unknown outcome, or `:end-process?`, ends a process.
     #[error("process {process} comes back after its end")]
     Ended {
-        /// Who.
+        /// The process's number.
         process: u64,
     },
-    /// The end speaks of something else than the beginning.
+    /// A completion does not match its invocation.
     #[error("what process {process} ends is not what it began")]
     Different {
-        /// Who.
+        /// The process's number.
         process: u64,
     },
 }
 
-/// Joins beginnings and ends as they come.
+/// Joins invocations and completions as they are added.
 #[derive(Debug, Default)]
 pub struct HistoryBuilder {
     attempts: Vec<Attempt>,
@@ -181,7 +181,7 @@ pub struct HistoryBuilder {
     is_cut_off: bool,
 }
 
-/// What a run of `ottla-fault` records first and last, as something that no client did.
+/// The names of the first and the last event of a run of `ottla-fault`. No client performs them.
 pub const BEGIN: &str = "begin-run";
 /// See [`BEGIN`].
 pub const END: &str = "end-run";
@@ -190,7 +190,7 @@ impl HistoryBuilder {
     /// Adds the next event.
     ///
     /// # Errors
-    /// What it contradicts; the builder is of no use then.
+    /// The event contradicts an earlier one. The builder is unusable afterwards.
     pub fn push(&mut self, operation: Operation) -> Result<(), DisorderError> {
         let moment = self.moment(&operation)?;
         let Process::Client(process) = operation.process else {
@@ -211,7 +211,7 @@ impl HistoryBuilder {
         }
     }
 
-    /// What is still open stays of unknown outcome.
+    /// Returns the history. Operations that are still open keep an unknown outcome.
     pub fn finish(self) -> History {
         History {
             attempts: self.attempts,
@@ -294,7 +294,8 @@ impl HistoryBuilder {
     }
 }
 
-/// Whether an end speaks of what its beginning asked for; what was learnt meanwhile may differ.
+/// Whether a completion describes the same request as its invocation. Results such as offsets may
+/// differ.
 fn is_same(asked: &Action, told: &Action) -> bool {
     match (asked, told) {
         (Action::MicroOps(asked_verb, asked), Action::MicroOps(told_verb, told)) => {

@@ -1,4 +1,4 @@
-//! Operations as data and back; the two file formats differ only in how they spell names.
+//! Converts operations to data and back. The two file formats differ only in how they spell names.
 
 use super::Kind;
 use super::datum::{Datum, Name};
@@ -18,23 +18,23 @@ pub enum Problem {
     /// A field that every operation has is missing.
     #[error("the field `{0}` is missing")]
     Missing(&'static str),
-    /// A field stands twice.
+    /// A field appears twice.
     #[error("the field `{0}` stands twice")]
     Twice(String),
-    /// A field holds something else than it may.
+    /// A field has an invalid value.
     #[error("the field `{field}` must be {expected}")]
     Field {
-        /// Which.
+        /// The field's name.
         field: &'static str,
-        /// What would have been right.
+        /// A description of the valid values.
         expected: &'static str,
     },
-    /// A client did what clients do not do.
+    /// A client's operation has an unknown function.
     #[error("`{0}` is not what a client does")]
     UnknownFunction(String),
 }
 
-/// How names are spelt where the format knows that a name must stand: `:ok` in EDN, `"ok"` in JSON.
+/// How a format spells a name in a place that requires one: `:ok` in EDN, `"ok"` in JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Spelling {
     Keywords,
@@ -57,5 +57,5 @@ const KINDS: [(Kind, &str); 4] = [
     (Kind::Info, "info"),
 ];
 
-/// What clients do that is kept and not judged.
+/// A client operation that is kept but not judged.
 const UNJUDGED: &str = "debug-topic-partitions";

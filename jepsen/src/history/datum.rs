@@ -1,4 +1,4 @@
-//! Data of any shape: what EDN can say, as far as histories use it.
+//! Data of any shape: the subset of EDN that histories use.
 //!
 //! A [`Datum`] written as EDN or as JSON reads back as itself; a [`Name`] is always one EDN token.
 
@@ -14,7 +14,7 @@ impl Name {
         is_name(name.as_bytes()).then(|| Self(name.to_owned()))
     }
 
-    /// A name that stands in the source.
+    /// A name from a literal in the source code.
     ///
     /// # Panics
     /// If it is not one token: a bug of the caller.
@@ -36,7 +36,7 @@ fn is_name(bytes: &[u8]) -> bool {
     starts_well && bytes.iter().copied().all(is_name_byte)
 }
 
-/// Whether a byte may stand in a keyword or a symbol.
+/// Whether a byte is allowed in a keyword or a symbol.
 pub(super) fn is_name_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b".*+!-_?$%&=<>/#:'|".contains(&byte)
 }
@@ -71,7 +71,7 @@ pub enum Datum {
 }
 
 impl Datum {
-    /// A keyword that stands in the source.
+    /// A keyword from a literal in the source code.
     ///
     /// # Panics
     /// As [`Name::literal`].
@@ -85,7 +85,7 @@ impl Datum {
         Self::Vector(numbers.into_iter().map(int).collect())
     }
 
-    /// What a vector holds; anything else holds nothing.
+    /// The items of a vector. Any other datum has none.
     pub(crate) fn items(&self) -> &[Self] {
         match self {
             Self::Vector(items) => items,
@@ -93,7 +93,7 @@ impl Datum {
         }
     }
 
-    /// An integer from 0.
+    /// The value of a non-negative integer.
     pub(crate) fn natural(&self) -> Option<u64> {
         match self {
             Self::Int(number) => u64::try_from(*number).ok(),
@@ -101,7 +101,7 @@ impl Datum {
         }
     }
 
-    /// A vector of exactly so many integers from 0.
+    /// The values of a vector of exactly `N` non-negative integers.
     pub(crate) fn naturals<const N: usize>(&self) -> Option<[u64; N]> {
         let numbers: Option<Vec<_>> = self.items().iter().map(Self::natural).collect();
         numbers?.try_into().ok()

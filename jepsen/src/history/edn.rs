@@ -1,20 +1,23 @@
-//! Reads the part of EDN that a history uses.
+//! Reads the subset of EDN that histories use.
 //!
-//! - Any bytes give a datum or an error with its column; nesting is limited, so that no input overflows the stack.
-//! - Left out, because no history holds them: characters (`\a`), ratios, and numbers beyond 64 bits.
+//! - Any input gives either a datum or an error with its column. Nesting is limited, so that no
+//!   input overflows the stack.
+//! - Characters (`\a`), ratios, and numbers beyond 64 bits are not supported, because no history
+//!   contains them.
 
 use super::datum::{Datum, Name, is_name_byte};
 
-/// How deep data may nest. A history's own shape needs six; the rest is room for what a fault says of itself.
+/// The maximum nesting depth. A history's own structure needs six levels, and the rest is room for
+/// the descriptions of faults.
 const DEPTH_MAX: u32 = 128;
 
-/// What the reader wanted to see, and where.
+/// A syntax error, with its column and the input that was expected there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("column {column}: expected {expected}")]
 pub struct SyntaxError {
     /// Bytes from the start of the line, from 1.
     pub column: usize,
-    /// What would have been right.
+    /// A description of the expected input.
     pub expected: &'static str,
 }
 
@@ -52,7 +55,8 @@ impl Cursor<'_> {
         }
     }
 
-    /// Commas are blanks in EDN; a comment goes on to the end of the line.
+    /// Skips whitespace, commas (which EDN treats as whitespace) and a comment up to the end of the
+    /// line.
     fn skip_blanks(&mut self) {
         while let Some(byte) = self.peek() {
             match byte {
@@ -121,7 +125,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// What follows a `#`: a set, a number without digits, or a tag.
+    /// Reads the form after a `#`: a set, `##NaN` or an infinity, or a tagged datum.
     fn dispatch(&mut self, depth: u32) -> Result<Datum, SyntaxError> {
         self.position += 1;
         match self.peek() {
@@ -187,7 +191,7 @@ impl Cursor<'_> {
         }
     }
 
-    /// The character of an escape, behind its backslash.
+    /// Reads the character of an escape sequence. The cursor is just after the backslash.
     fn escape(&mut self) -> Result<char, SyntaxError> {
         let escape = self.peek();
         let character = match escape {
@@ -220,7 +224,7 @@ fn is_number(token: &str) -> bool {
         .starts_with(|first: char| first.is_ascii_digit())
 }
 
-/// Integers may end in `N`, floats in `M`; both fit 64 bits or are refused.
+/// Parses a number. An integer may end in `N` and a float in `M`. Either must fit in 64 bits.
 fn number(token: &str) -> Option<Datum> {
     let integer = token.strip_suffix('N').unwrap_or(token);
     if let Ok(value) = integer.parse() {

@@ -1,4 +1,4 @@
-//! Histories in files: one operation a line, read and written one at a time.
+//! History files, with one operation per line. Operations are read and written one at a time.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
@@ -9,17 +9,17 @@ use super::datum::Datum;
 use super::edn::{self, SyntaxError};
 use super::{DisorderError, Operation};
 
-/// How a line is written.
+/// The format of a history file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// `history.edn`: what Jepsen and Elle read.
+    /// `history.edn`, which Jepsen and Elle read.
     Edn,
     /// `history.jsonl`: a JSON object a line.
     JsonLines,
 }
 
 impl Format {
-    /// By the end of the file's name: `.edn`, `.jsonl`.
+    /// The format that the file's extension indicates: `.edn` or `.jsonl`.
     pub fn of(path: &Path) -> Option<Self> {
         match path.extension()?.to_str()? {
             "edn" => Some(Self::Edn),
@@ -29,32 +29,32 @@ impl Format {
     }
 }
 
-/// Why a history could not be read. Trying again gives the same, except for [`Self::Io`].
+/// Why a history could not be read. Retrying gives the same error, except for [`Self::Io`].
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The name of the file does not say its format.
+    /// The file's extension is not that of a known format.
     #[error("a history is a file `*.edn` or `*.jsonl`")]
     UnknownFormat,
-    /// The system could not open it.
+    /// The file could not be opened.
     #[error("open {}", path.display())]
     Open {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The system could not read on.
+    /// Reading from the file failed.
     #[error("read the history, line {line}")]
     Io {
-        /// Which line was next.
+        /// The number of the line that was being read.
         line: u64,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The line is not EDN.
     #[error("line {line} is not EDN")]
     Edn {
-        /// Which line.
+        /// The line number.
         line: u64,
         /// What is wrong with it.
         source: SyntaxError,
@@ -62,7 +62,7 @@ pub enum ReadError {
     /// The line is not JSON.
     #[error("line {line} is not JSON; was the file cut off there?")]
     Json {
-        /// Which line.
+        /// The line number.
         line: u64,
         /// What is wrong with it.
         source: serde_json::Error,
@@ -70,22 +70,22 @@ pub enum ReadError {
     /// The line is not an operation.
     #[error("line {line} is no operation")]
     Operation {
-        /// Which line.
+        /// The line number.
         line: u64,
         /// What is wrong with it.
         source: Problem,
     },
-    /// The operation cannot stand where it stands.
+    /// The operation is invalid at this place in the history.
     #[error("line {line}")]
     Disorder {
-        /// Which line.
+        /// The line number.
         line: u64,
         /// What it contradicts.
         source: DisorderError,
     },
 }
 
-/// Reads operations one by one; empty lines and comments are passed over. Ends at the first error.
+/// Reads operations one by one, skipping empty lines and comments. Stops at the first error.
 #[derive(Debug)]
 pub struct Reader<R> {
     source: R,
@@ -96,10 +96,10 @@ pub struct Reader<R> {
 }
 
 impl Reader<BufReader<File>> {
-    /// Opens a file, whose name says its format.
+    /// Opens a history file. The file name determines the format.
     ///
     /// # Errors
-    /// [`ReadError::UnknownFormat`], or what the system says.
+    /// [`ReadError::UnknownFormat`], or the operating system's error.
     pub fn open(path: &Path) -> Result<Self, ReadError> {
         let format = Format::of(path).ok_or(ReadError::UnknownFormat)?;
         let file = File::open(path).map_err(|source| ReadError::Open {
@@ -136,7 +136,7 @@ impl<R: BufRead> Reader<R> {
             if read.map_err(|source| ReadError::Io { line, source })? == 0 {
                 return Ok(None);
             }
-            // Some editors save a mark of the byte order in front.
+            // Some editors put a byte order mark at the start.
             let text = self.text.trim_start_matches('\u{feff}').trim();
             if !text.is_empty() && !text.starts_with(';') {
                 return decode_line(text, self.format, line).map(Some);
@@ -183,7 +183,7 @@ impl<W: Write> Writer<W> {
     /// Adds an operation.
     ///
     /// # Errors
-    /// What the sink says.
+    /// Writing to the sink failed.
     pub fn write(&mut self, operation: &Operation) -> io::Result<()> {
         match self.format {
             Format::Edn => {

@@ -1,8 +1,8 @@
-//! Data as JSON, without loss.
+//! Lossless conversion between data and JSON.
 //!
-//! What JSON has no word for is a string: `:name` is a keyword, and a backslash stands before EDN text (a set, a
-//! symbol, a string that would read as something else). In an object's keys an integer is its digits. Everything
-//! else is what JSON makes of it.
+//! Values that JSON lacks become strings. `:name` is a keyword, and a leading backslash introduces
+//! EDN text: a set, a symbol, or a string that would otherwise be read as something else. An
+//! integer key of an object is written as its digits. Everything else uses the plain JSON form.
 
 use std::fmt;
 

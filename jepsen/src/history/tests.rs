@@ -6,7 +6,7 @@ use super::codec::{self, Spelling};
 use super::{Action, Datum, DisorderError, Format, History, HistoryBuilder, Index, Kind, MicroOp};
 use super::{Name, Note, Operation, Outcome, Process, ReadError, Reader, Writer, edn};
 
-/// What Jepsen's own suite writes, every shape once.
+/// One example of every form that Jepsen's own suite writes.
 const EXAMPLE: &str = "\
 {:index 0, :time 104000, :type :invoke, :process 2, :f :assign, :value [6 7]}
 {:index 1, :time 181000, :type :ok, :process 2, :f :assign, :value [6 7]}
@@ -29,7 +29,7 @@ const EXAMPLE: &str = "\
 {:index 17, :time 9000100, :type :ok, :process 6, :f :assign, :value [6 7], :seek-to-beginning? true}
 ";
 
-/// What is printed of an error.
+/// The message of the error, with its causes.
 fn told(read: Result<Vec<Operation>, ReadError>) -> String {
     format!("{:#}", anyhow::Error::from(read.unwrap_err()))
 }
@@ -103,7 +103,7 @@ fn comments_and_empty_lines_are_passed_over() {
     assert_eq!(operations.len(), 18);
 }
 
-/// Each bad line with a part of what is said about it.
+/// Each case is a bad line and a part of its error message.
 #[test]
 fn bad_lines_are_named_with_what_is_wrong() {
     let good = EXAMPLE.lines().next().unwrap();
@@ -247,7 +247,7 @@ proptest! {
         let _ = read(&text, Format::JsonLines);
     }
 
-    /// Text that is nearly right reaches further into the reader than noise does.
+    /// Nearly valid text exercises more of the reader than random bytes do.
     #[test]
     fn a_damaged_history_is_read_or_refused(at in 0..EXAMPLE.len(), byte in 32_u8..127) {
         let mut bytes = EXAMPLE.as_bytes().to_vec();

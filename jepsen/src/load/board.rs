@@ -1,8 +1,9 @@
-//! What all members know, in one place: who holds what since when, and what was committed.
+//! The combined state of all members: their assignments, the times of changes, and their commits.
 //!
-//! - A group is stable when each of its members has the same generation and each partition exactly one of them.
-//! - A member's generation never goes back, and no partition has two owners in one generation (of the new protocol: at
-//!   one time). What is seen of the contrary is a problem.
+//! - A group is stable when all its members have the same generation and each partition has exactly
+//!   one owner.
+//! - A member's generation never decreases, and no partition has two owners in one generation (with
+//!   the new protocol, at the same time). Any violation is recorded as a problem.
 //! - Pure: the time is an argument.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use super::Protocol;
 
-/// Problems that are told; the others are only counted.
+/// The number of problems that are reported in full. Further ones are only counted.
 const PROBLEMS_MAX: usize = 20;
 
 /// A member's place in its group.
@@ -20,21 +21,21 @@ pub(super) struct Seat {
     pub(super) place: usize,
 }
 
-/// What a member knows.
+/// The state of one member.
 #[derive(Clone, Debug, Default)]
 struct Place {
-    /// Where its coordinator is.
+    /// The node of its coordinator.
     node: Option<i32>,
-    /// Whether that one has answered a heartbeat.
+    /// Whether that coordinator has answered a heartbeat.
     is_heard: bool,
     id: String,
-    /// The highest that it had under this id.
+    /// The highest generation that it has had under this id.
     generation: i32,
-    /// None while it is joining.
+    /// Its partitions, or `None` while it is joining.
     holds: Option<BTreeSet<i32>>,
 }
 
-/// How far a group has come in a partition.
+/// A group's commits for one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Progress {
     pub(super) sent: i64,
@@ -46,13 +47,13 @@ pub(super) struct Progress {
 struct Group {
     places: Vec<Place>,
     stable_at: Option<Duration>,
-    /// The node that coordinated it, if it was lost.
+    /// The group's former coordinator, if that node was killed.
     lost: Option<i32>,
     back_at: Option<Duration>,
     offsets: BTreeMap<i32, Progress>,
 }
 
-/// What is measured while nothing happens.
+/// The measurements of a `hold` order, during which the groups are left undisturbed.
 #[derive(Debug, Default)]
 pub(super) struct Window {
     pub(super) heartbeats: Vec<Duration>,
@@ -60,7 +61,7 @@ pub(super) struct Window {
     pub(super) offset_count: usize,
 }
 
-/// See the module.
+/// The state of all groups and their members.
 #[derive(Debug)]
 pub(super) struct Board {
     protocol: Protocol,
@@ -118,7 +119,7 @@ impl Board {
         }
     }
 
-    /// Something is not as it should be.
+    /// Records a violation.
     pub(super) fn problem(&mut self, what: String) {
         self.problem_count += 1;
         if self.problems.len() < PROBLEMS_MAX {
@@ -130,7 +131,7 @@ impl Board {
         (self.problem_count, &self.problems)
     }
 
-    /// The first member asks now.
+    /// Records the time at which the members start to join.
     pub(super) fn begin(&mut self, now: Duration) {
         self.began = now;
     }
@@ -143,14 +144,16 @@ impl Board {
         }
     }
 
-    /// The connection is gone, or leads to no coordinator.
+    /// Records that the member's connection has closed, or leads to a node that is not its
+    /// coordinator.
     pub(super) fn disconnected(&mut self, seat: Seat) {
         if let Some(place) = self.place(seat) {
             place.node = None;
         }
     }
 
-    /// The coordinator has answered a heartbeat: what the member has, it has.
+    /// Records that the coordinator has answered a heartbeat, which confirms the member's
+    /// assignment.
     pub(super) fn heard(&mut self, seat: Seat, now: Duration) {
         if let Some(place) = self.place(seat) {
             place.is_heard = true;
@@ -166,7 +169,7 @@ impl Board {
         }
     }
 
-    /// The member was told what it has.
+    /// Records a member's assignment, and checks it against the other members' assignments.
     pub(super) fn holds(
         &mut self,
         seat: Seat,
@@ -208,7 +211,7 @@ impl Board {
         self.look(group, now);
     }
 
-    /// The numbers that are committed next, which are of this group's partitions.
+    /// Returns the next offset to commit for each of the given partitions, and records it as sent.
     pub(super) fn next_offsets(&mut self, group: usize, of: &BTreeSet<i32>) -> Vec<(i32, i64)> {
         let Some(group) = self.groups.get_mut(group) else {
             return Vec::new();
@@ -221,7 +224,7 @@ impl Board {
         next.collect()
     }
 
-    /// They are committed.
+    /// Records that these offsets were committed.
     pub(super) fn acknowledged(&mut self, group: usize, offsets: &[(i32, i64)], took: Duration) {
         self.acknowledged_count += offsets.len();
         if let Some(window) = &mut self.window {
@@ -237,7 +240,7 @@ impl Board {
         }
     }
 
-    /// What a group may have committed, by partition.
+    /// The offsets that a group has sent and had acknowledged, by partition.
     pub(super) fn offsets(&self, group: usize) -> BTreeMap<i32, Progress> {
         let group = self.groups.get(group);
         group.map(|group| group.offsets.clone()).unwrap_or_default()
@@ -251,7 +254,8 @@ impl Board {
             .collect()
     }
 
-    /// A node is about to die; how many groups it coordinates. Said before, because some members notice at once.
+    /// Records that a node is about to be killed, and returns how many groups it coordinates. This
+    /// comes before the kill, because some members notice the kill at once.
     pub(super) fn lose(&mut self, node: i32, now: Duration) -> usize {
         self.lost_at = now;
         for group in &mut self.groups {
@@ -305,7 +309,8 @@ impl Board {
         self.groups.get_mut(seat.group)?.places.get_mut(seat.place)
     }
 
-    /// Notes since when a group is stable, and stable elsewhere.
+    /// Updates the times at which a group became stable, and at which it became stable on another
+    /// coordinator.
     fn look(&mut self, group: usize, now: Duration) {
         let Some(group) = self.groups.get_mut(group) else {
             return;

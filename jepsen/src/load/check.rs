@@ -1,7 +1,7 @@
-//! What the coordinators say at the end against what the members know.
+//! The final check, which compares the coordinators' state with that of the members.
 //!
 //! - A committed offset is at least the last one that was acknowledged, and at most the last one that was sent.
-//! - A group has exactly its members, each in the generation that it knows of.
+//! - A group has exactly its members, each in the generation that the member itself knows.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -21,12 +21,12 @@ use super::Protocol;
 use super::member::{Shared, Trouble, WITHIN, accepted, name};
 use crate::fault::client::Connection;
 
-/// Groups of one request.
+/// The maximum number of groups in one request.
 const GROUPS_MAX: usize = 100;
-/// Between two looks, or two tries.
+/// The pause between two polls or two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Stops the commits, if nobody has yet, and compares everything.
+/// Stops the commits if they still run, and compares everything.
 pub(super) async fn all(shared: &Rc<Shared>, deadline: Instant) -> Value {
     shared.is_committing.set(false);
     while shared.board.borrow().in_flight_count > 0 && Instant::now() < deadline {
@@ -82,7 +82,7 @@ async fn compare(shared: &Rc<Shared>) -> Result<(), Trouble> {
     Ok(())
 }
 
-/// Offsets that are not what was acknowledged.
+/// Describes each committed offset that is below the acknowledged one or above the sent one.
 async fn offsets(
     shared: &Shared,
     connection: &mut Connection,
@@ -132,7 +132,7 @@ async fn offsets(
     Ok(wrong)
 }
 
-/// Groups that have other members than they should.
+/// Describes each classic group whose members differ from the expected ones.
 async fn classic_members(
     shared: &Shared,
     connection: &mut Connection,
@@ -148,7 +148,7 @@ async fn classic_members(
     for group in &response.groups {
         accepted("description", group.error_code)?;
         let members = group.members.iter();
-        // This description tells no generation: the members' own one is tested by their heartbeats.
+        // `DescribeGroups` returns no generation. The members' heartbeats test their generations.
         let mut members: Vec<_> = members.map(|one| one.member_id.to_string()).collect();
         members.sort_unstable();
         told.insert(
@@ -161,7 +161,7 @@ async fn classic_members(
     Ok(unlike(groups, &told, known))
 }
 
-/// The same, and members in another epoch than they know of.
+/// Describes each consumer group whose members, or their epochs, differ from the expected ones.
 async fn consumer_members(
     shared: &Shared,
     connection: &mut Connection,
@@ -188,7 +188,7 @@ async fn consumer_members(
     Ok(unlike(groups, &told, |group| board.members(group)))
 }
 
-/// Groups that were not told to be stable with the members that are known.
+/// Describes each group that its coordinator did not report as stable with the known members.
 fn unlike<M: PartialEq + std::fmt::Debug>(
     groups: &[usize],
     told: &BTreeMap<String, (String, M)>,

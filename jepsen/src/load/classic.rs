@@ -1,4 +1,4 @@
-//! The classic protocol: the member that leads assigns partitions round robin.
+//! The classic group protocol, in which the group's leader assigns the partitions round robin.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -16,20 +16,20 @@ use ottla::wire::versioned;
 
 use super::member::{Member, Trouble, WITHIN, accepted};
 
-/// What Kafka's consumer asks for by itself.
+/// The defaults of Kafka's consumer.
 const SESSION_MS: i32 = 45_000;
 const REBALANCE_MS: i32 = 300_000;
 /// How long a join or a sync may be parked.
 const PARKED: Duration = Duration::from_mins(2);
 const PROTOCOL_TYPE: &str = "consumer";
 const PROTOCOL: &str = "roundrobin";
-/// The version of what members tell each other.
+/// The version of the subscriptions and assignments that members exchange.
 const VERSION: i16 = 0;
 
-/// A generation as its members hear of it.
+/// The result of a successful `JoinGroup`.
 struct Joined {
     generation: i32,
-    /// Everybody, if this member leads.
+    /// The ids of all members if this member is the leader, and otherwise empty.
     members: Vec<String>,
 }
 
@@ -38,11 +38,12 @@ fn garbled(error: impl std::fmt::Display) -> Trouble {
 }
 
 impl Member {
-    /// Joins, and learns what it has.
+    /// Joins the group and receives an assignment.
     pub(super) async fn join_classic(&mut self) -> Result<(), Trouble> {
         let joined = match self.ask_to_join().await? {
             Some(joined) => joined,
-            // With the id it got, as is required.
+            // The coordinator requires a second request with the member id that it has just
+            // assigned.
             None => self.ask_to_join().await?.ok_or(Trouble::Unknown)?,
         };
         let assignments = self.assign(&joined.members)?;
@@ -68,7 +69,8 @@ impl Member {
         Ok(())
     }
 
-    /// None: it has an id now, and has to ask with it.
+    /// Sends `JoinGroup`. Returns `None` if the member has only received its id, and must ask again
+    /// with it.
     async fn ask_to_join(&mut self) -> Result<Option<Joined>, Trouble> {
         let subscription = ConsumerProtocolSubscription {
             topics: vec![Cow::Borrowed(&self.shared.options.topic)],
@@ -104,7 +106,7 @@ impl Member {
         }))
     }
 
-    /// Who gets what; nothing to say for who does not lead.
+    /// Computes each member's assignment. The result is empty unless this member is the leader.
     fn assign(
         &self,
         members: &[String],

@@ -1,4 +1,5 @@
-//! The new protocol: the coordinator assigns, and heartbeats tell each other what has changed.
+//! The new group protocol (KIP-848), in which the coordinator assigns the partitions and heartbeats
+//! carry the changes in both directions.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -10,11 +11,11 @@ use ottla::wire::messages::consumer_group_heartbeat::{
 
 use super::member::{Member, Trouble, WITHIN, accepted};
 
-/// What Kafka's consumer asks for by itself.
+/// The default of Kafka's consumer.
 const REBALANCE_MS: i32 = 300_000;
 
 impl Member {
-    /// Says that it is there, and takes over what it is told; when to say so again.
+    /// Sends a heartbeat and applies any new assignment. Returns the time until the next heartbeat.
     pub(super) async fn heartbeat_consumer(&mut self) -> Result<Duration, Trouble> {
         let epoch = self.generation.unwrap_or(0);
         let is_full = self.is_news || epoch == 0;
@@ -39,14 +40,14 @@ impl Member {
         let response = answer.decode()?;
         accepted("heartbeat", response.error_code)?;
         let told = response.assignment.as_ref().map(partitions);
-        // Who says everything is told everything, also what it has already.
+        // A full heartbeat gets a full answer, which may repeat the current assignment.
         let owned = told.filter(|told| *told != self.owned);
         self.is_news = owned.is_some();
         if self.is_news || response.member_epoch != epoch {
             let owned = owned.unwrap_or_else(|| self.owned.clone());
             self.has(response.member_epoch, owned);
         }
-        // What was handed over or taken up is said at once.
+        // Acknowledge revoked or new partitions at once.
         if self.is_news {
             return Ok(Duration::ZERO);
         }

@@ -1,4 +1,5 @@
-//! Where coordinators are: one `FindCoordinator` for everybody who asks at about the same time.
+//! Finds coordinators, with one `FindCoordinator` request for all members that ask at about the
+//! same time.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,9 +13,9 @@ use tokio::time::sleep;
 
 use crate::fault::client::{CallError, Connection};
 
-/// Who asks within this asks together.
+/// Lookups that arrive within this time share one request.
 const GATHER: Duration = Duration::from_millis(5);
-/// Before those are asked for again who have no coordinator yet.
+/// The pause before asking again for the groups that have no coordinator yet.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long a node may take to connect and to answer.
 const WITHIN: Duration = Duration::from_secs(5);
@@ -28,10 +29,10 @@ pub(super) struct Home {
     pub(super) address: SocketAddr,
 }
 
-/// Who wants to know of which group.
+/// A group's id, and the channel for the answer.
 pub(super) type Ask = (String, oneshot::Sender<Home>);
 
-/// Answers until nobody can ask any more.
+/// Answers lookups until all senders are dropped.
 pub(super) async fn serve(bootstrap: Vec<SocketAddr>, mut asks: mpsc::Receiver<Ask>) {
     let mut waiting: BTreeMap<String, Vec<oneshot::Sender<Home>>> = BTreeMap::new();
     let (mut turn, mut link) = (0, None);
@@ -49,7 +50,7 @@ pub(super) async fn serve(bootstrap: Vec<SocketAddr>, mut asks: mpsc::Receiver<A
         if let Ok(found) = find(&bootstrap, turn, &mut link, waiting.keys()).await {
             for (group, home) in found {
                 for to in waiting.remove(&group).into_iter().flatten() {
-                    // Who does not wait any more needs no answer.
+                    // The member may have stopped waiting.
                     let _ = to.send(home);
                 }
             }
@@ -63,7 +64,7 @@ pub(super) async fn serve(bootstrap: Vec<SocketAddr>, mut asks: mpsc::Receiver<A
     }
 }
 
-/// The coordinators that a node knows.
+/// Asks one node for the groups' coordinators, and returns those that it knows.
 async fn find(
     bootstrap: &[SocketAddr],
     turn: usize,

@@ -1,7 +1,9 @@
-//! One member of one group: finds its coordinator, joins, says that it is there, and commits.
+//! One member of one group. It finds its coordinator, joins, sends heartbeats and commits.
 //!
-//! - A member that loses its coordinator keeps its id and its generation: the next one knows them, or says so.
-//! - One request at a time on a connection of its own, so that nobody waits behind somebody's parked `JoinGroup`.
+//! - A member that loses its coordinator keeps its id and its generation. The next coordinator
+//!   either knows them or returns an error.
+//! - Each member has its own connection with one request at a time, so that no member waits behind
+//!   another member's parked `JoinGroup`.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -30,9 +32,9 @@ use crate::rng::Rng;
 
 /// How long connecting and an answer that is not parked may take.
 pub(super) const WITHIN: Duration = Duration::from_secs(10);
-/// Before a member that has lost its coordinator asks for the next one.
+/// The pause before a member that has lost its coordinator looks for the next one.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Everybody may ask for a coordinator at the same time.
+/// The capacity of the lookup queue. All members may ask for a coordinator at the same time.
 const ASKS_MAX: usize = 10_000;
 
 /// What all members share, on one thread.
@@ -47,30 +49,30 @@ pub(super) struct Shared {
     gate: watch::Sender<bool>,
 }
 
-/// Why a member can't go on as it did.
+/// Why a member cannot continue as before.
 #[derive(Debug)]
 pub(super) enum Trouble {
     /// Its coordinator is elsewhere, or does not serve yet.
     Away,
-    /// The group goes on without what the member has.
+    /// The group is rebalancing or has a newer generation, so the member must rejoin.
     Again,
     /// The group does not know the member.
     Unknown,
-    /// What no coordinator should say.
+    /// An answer that no coordinator should give.
     Wrong(String),
 }
 
-/// See the module.
+/// The state of one simulated group member.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) shared: Rc<Shared>,
     pub(super) seat: Seat,
     pub(super) group: String,
     pub(super) id: String,
-    /// Also the epoch of the new protocol; none before it has joined.
+    /// The generation, or the member epoch in the new protocol. `None` until the member has joined.
     pub(super) generation: Option<i32>,
     pub(super) owned: BTreeSet<i32>,
-    /// Whether the coordinator should hear everything that the member knows.
+    /// Whether the next heartbeat must carry the member's full state.
     pub(super) is_news: bool,
     link: Option<Connection>,
     next_heartbeat: Instant,
@@ -80,7 +82,7 @@ pub(super) struct Member {
 
 impl Shared {
     /// # Errors
-    /// Nobody tells of the topic.
+    /// The topic's metadata could not be fetched.
     pub(super) async fn new(options: Options) -> Result<Self> {
         let (topic_id, partition_count) = topic(&options).await?;
         let (asks, receiver) = mpsc::channel(ASKS_MAX);
@@ -113,7 +115,8 @@ impl Shared {
         self.ask(group).await?.await.map_err(|_| Trouble::Away)
     }
 
-    /// Will be told the coordinator of a group: who wants to know of many asks of all of them first.
+    /// Starts a lookup of a group's coordinator. A caller with many groups starts all lookups
+    /// before it waits for any.
     pub(super) async fn ask(&self, group: &str) -> Result<oneshot::Receiver<Home>, Trouble> {
         let (to, answered) = oneshot::channel();
         let sent = self.asks.send((group.to_owned(), to)).await;
@@ -158,7 +161,7 @@ impl From<CallError> for Trouble {
     }
 }
 
-/// What a member does about a code.
+/// Maps an error code to the member's reaction.
 pub(super) fn accepted(what: &str, code: ErrorCode) -> Result<(), Trouble> {
     Err(match code {
         ErrorCode::None => return Ok(()),
@@ -196,7 +199,7 @@ impl Member {
         }
     }
 
-    /// Lives until something happens that should not.
+    /// Runs the member until it gets an answer that no coordinator should give.
     pub(super) async fn run(mut self) {
         loop {
             let Err(trouble) = self.step().await else {
@@ -211,7 +214,7 @@ impl Member {
                 Trouble::Again => self.give_up(),
                 Trouble::Unknown => {
                     self.give_up();
-                    // Of the new protocol the member chose its id itself, and keeps it.
+                    // In the new protocol the member chose its own id, and keeps it.
                     if self.shared.options.protocol == Protocol::Classic {
                         self.id.clear();
                     }
@@ -230,7 +233,7 @@ impl Member {
         self.owned.clear();
     }
 
-    /// The next thing to do.
+    /// Performs the member's next action: connecting, joining, a heartbeat or a commit.
     async fn step(&mut self) -> Result<(), Trouble> {
         if self.link.is_none() {
             self.connect().await?;
@@ -261,7 +264,8 @@ impl Member {
     async fn connect(&mut self) -> Result<(), Trouble> {
         let home = self.shared.home(&self.group).await?;
         let mut link = Connection::open(home.address, WITHIN).await?;
-        // As clients begin. A node needs more for a connection that has asked than for one that has not.
+        // Start with `ApiVersions`, as real clients do. A connection costs a node more once it has
+        // sent a request.
         let hello = ApiVersionsRequest {
             client_software_name: Cow::Borrowed("ottla-fault"),
             client_software_version: Cow::Borrowed("0"),
@@ -330,7 +334,8 @@ impl Member {
         Ok(())
     }
 
-    /// Whether they are committed; not if the member has yet to hear of its epoch.
+    /// Sends a commit, and returns whether it was accepted. It is not accepted if the member has
+    /// yet to learn its new epoch.
     async fn send_commit(&mut self, offsets: &[(i32, i64)]) -> Result<bool, Trouble> {
         let partitions = offsets
             .iter()
@@ -367,7 +372,7 @@ impl Member {
         Ok(true)
     }
 
-    /// What was told takes effect.
+    /// Applies a new generation and assignment.
     pub(super) fn has(&mut self, generation: i32, owned: BTreeSet<i32>) {
         self.generation = Some(generation);
         self.owned = owned;
@@ -380,7 +385,7 @@ impl Member {
         self.link.as_mut().ok_or(Trouble::Away)
     }
 
-    /// Members do not say in step that they are there.
+    /// A random time within `interval` from now, so that the members do not act in lockstep.
     fn some_time_within(&mut self, interval: Duration) -> Instant {
         let millis = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
         Instant::now() + Duration::from_millis(self.rng.below(millis))

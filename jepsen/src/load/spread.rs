@@ -1,10 +1,11 @@
-//! Durations, told by their median, their 99th percentile and the longest. Pure.
+//! Summarises durations by their median, their 99th percentile and their maximum. Pure.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-/// In milliseconds; without any of them only how many: none.
+/// The summary in milliseconds. Without any durations, the count is 0 and the other fields are
+/// null.
 pub(super) fn told(mut all: Vec<Duration>) -> Value {
     all.sort_unstable();
     let at = |percent: usize| all.get((all.len() * percent / 100).min(all.len().saturating_sub(1)));

@@ -1,14 +1,14 @@
-//! Faults of single directories, asked for while the process runs.
+//! Faults of single directories, which the harness can inject while the process runs.
 //!
 //! The file `FAULTS` in the durable directory is read at every sync and every change. A fault lasts for as long as its line
 //! is there; PATH is below the live directory.
 //!
-//! - `fail-sync PATH`, `hang-sync PATH`: syncs of files and directories there fail, or do not come back. Reads, writes into the
-//!   page cache and renames go on as before.
+//! - `fail-sync PATH`, `hang-sync PATH`: syncs of files and directories there fail, or never
+//!   return. Reads, writes into the page cache and renames still work.
 //! - `slow-sync PATH`: each sync there takes 600 ms.
 //! - `full PATH`: no file there grows.
-//! - `hang-at COUNT TEXT`: after COUNT changes or syncs of files whose path has TEXT in it, the next ones do not begin. A kill
-//!   then hits that work half done.
+//! - `hang-at COUNT TEXT`: after COUNT changes or syncs of files whose path contains TEXT, further
+//!   ones hang before they start. A kill then finds that work half done.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -17,15 +17,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// Between two looks of a sync that hangs.
+/// How often a hanging sync checks whether its fault is over.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 const SLOW_SYNC: Duration = Duration::from_millis(600);
-/// What a disk says that has lost a write.
+/// The error code of a disk that has lost a write.
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
-/// How the line on stderr begins that says where `hang-at` has stopped a thread.
+/// The prefix of the stderr line that reports where `hang-at` has stopped a thread.
 pub const HANGS_AT: &str = "disk: hangs at";
-/// How the line on stderr begins that says which write `full` has refused.
+/// The prefix of the stderr line that reports a write that `full` has refused.
 pub const NO_SPACE: &str = "disk: no space for";
 
 /// The faults of one disk.
@@ -93,7 +93,7 @@ impl Faults {
         self.at(path) == Some(Fault::Full)
     }
 
-    /// Returns the fault that comes after it, if any.
+    /// Blocks while `fault` applies to `path`. Returns the fault that applies afterwards, if any.
     fn wait_while(&self, fault: Fault, path: &Path) -> Option<Fault> {
         loop {
             let now = self.at(path);
@@ -109,18 +109,18 @@ impl Faults {
     }
 
     fn at(&self, path: &Path) -> Option<Fault> {
-        // A process that nobody torments has no such file.
+        // The file does not exist unless a fault was injected.
         let asked = fs::read_to_string(&self.file).ok()?;
         fault_of(&asked, path.strip_prefix(&self.live).unwrap_or(path))
     }
 }
 
 fn tell(what: &str, path: &Path) {
-    // In one write: the node's log goes to the same file.
+    // Use a single write, because the node's log goes to the same file.
     let _ = io::stderr().write_all(format!("{what} {}\n", path.display()).as_bytes());
 }
 
-/// The first fault that was asked for at this path.
+/// The first of the requested faults that applies to this path.
 fn fault_of(asked: &str, path: &Path) -> Option<Fault> {
     asked.lines().find_map(|line| {
         let (kind, at) = line.trim().split_once(' ')?;

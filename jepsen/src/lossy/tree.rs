@@ -1,6 +1,7 @@
-//! The names of a lossy disk: what the process sees, and what a power cut leaves.
+//! The names on a lossy disk, both as the process sees them and as a power cut leaves them.
 //!
-//! A name points to an id and ids are never used again, so a durable name can never reach another file's bytes.
+//! A name points to an id, and ids are never reused, so a durable name can never reach another
+//! file's bytes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,14 +28,15 @@ impl Tree {
     /// The id of the top directory, which is always there.
     pub(super) const ROOT: InodeId = 0;
 
-    /// The tree after a power cut: `log` is what the directory syncs wrote.
+    /// Rebuilds the tree after a power cut from `log`, the lines that the directory syncs wrote.
     pub(super) fn replay(log: &str) -> io::Result<Self> {
         let mut tree = Self {
             directories: BTreeMap::new(),
             next_id: 1,
         };
         tree.directories.insert(Self::ROOT, Directory::default());
-        // A line without its end was being written when the process died: that sync never returned.
+        // An unterminated line was being written when the process died, so that sync never
+        // returned.
         for line in log
             .split_inclusive('\n')
             .filter(|line| line.ends_with('\n'))
@@ -79,7 +81,8 @@ impl Tree {
         self.directories = reached;
     }
 
-    /// Keeps `id` from being given to a new file: synced bytes stand under it, though perhaps no durable name does.
+    /// Prevents `id` from being given to a new file. Synced bytes are stored under it, even if no
+    /// durable name leads to them.
     pub(super) fn never_use(&mut self, id: InodeId) {
         self.next_id = self.next_id.max(id + 1);
     }
@@ -148,7 +151,8 @@ impl Tree {
         self.take(path).map(|_| ())
     }
 
-    /// Makes the names in the directory durable; returns the line that says so.
+    /// Makes the names in the directory durable, and returns the line that records this in the log
+    /// of names.
     pub(super) fn sync_directory(&mut self, path: &[&str]) -> io::Result<String> {
         let id = self.find(path)?;
         let directory = self

@@ -1,4 +1,5 @@
-//! What the system writes to the disk before anybody asks for a sync: some of the changes, in no order.
+//! Simulates the kernel's write-back, which makes some changes durable before any sync, in no
+//! particular order.
 
 use std::fs::File;
 use std::io;
@@ -8,12 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::rng::Rng;
 
-/// So many changes in a hundred are durable at once.
+/// The percentage of changes that are durable at once.
 const PERCENT: u64 = 25;
 /// A write may be durable in part, by pages of the file.
 const PAGE: usize = 4096;
 
-/// Decides for each change. Off unless it is asked for, so that a test knows what is left.
+/// Decides for each change whether it is written back. It is off by default, so that a test knows
+/// exactly what survives.
 #[derive(Debug, Default)]
 pub(super) struct WriteBack(Option<AtomicU64>);
 

@@ -1,4 +1,4 @@
-//! What the plan does to the cluster, and what its clients do.
+//! Applies the plan's faults to the cluster, and runs its client operations.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ const LEAVE_PATIENCE: Duration = Duration::from_millis(1_500);
 const TOPIC: &str = "t";
 /// The compacted topic.
 const TABLE: &str = "table";
-/// The topic that comes and goes.
+/// The topic that is repeatedly created and deleted.
 pub(super) const PASSING: &str = "passing";
 
 impl World<'_> {
@@ -162,7 +162,7 @@ impl World<'_> {
         self.inquire_for_operator();
     }
 
-    /// A client's command to whoever is the controller.
+    /// Sends a client's command to the current controller, if there is one.
     pub(super) fn ask_controller(&mut self, command: Command) {
         let now = self.mono();
         let Some(leader) = self.quorum.leader else {
@@ -230,7 +230,8 @@ impl World<'_> {
         self.new_topic(TOPIC, shape.partitions, 0, tiering.as_slice())
     }
 
-    /// A topic as the plan has them, on the nodes from `first` on.
+    /// Describes a new topic with the plan's settings, and with replicas on the nodes from `first`
+    /// on.
     fn new_topic(
         &self,
         name: &str,
@@ -257,7 +258,7 @@ impl World<'_> {
                 shape.is_unclean_allowed.to_string(),
             ),
             config("follower.replication.throttled.replicas", "*".to_owned()),
-            // Segments that are full after a while, so that there are several.
+            // Roll segments quickly, so that each log has several.
             config("segment.ms", "300".to_owned()),
             config("file.delete.delay.ms", "50".to_owned()),
         ];
@@ -274,7 +275,8 @@ impl World<'_> {
         }
     }
 
-    /// Not fewer than hold what is acknowledged, or a node that loses its disk would lose records.
+    /// Picks at least `min.insync.replicas` random nodes. With fewer, a node that loses its disk
+    /// could lose acknowledged records.
     fn some_nodes(&mut self) -> Vec<i32> {
         let min = usize::try_from(self.plan.shape.min_insync).unwrap_or(1);
         let count = min + self.rng.index(self.nodes.len() - min + 1);
@@ -326,7 +328,8 @@ impl World<'_> {
         self.mono().saturating_add(PRODUCE_TIMEOUT)
     }
 
-    /// The node that a client takes for the leader: by some node's metadata, perhaps old ones.
+    /// The node that a client believes to be the leader, according to some node's possibly stale
+    /// metadata.
     pub(super) fn leader_of(&mut self, key: ReplicaKey) -> Option<usize> {
         let guess = self.rng.index(self.nodes.len());
         if self.rng.chance(5) {
@@ -346,7 +349,7 @@ impl World<'_> {
             return;
         };
         if self.nodes.get(node).is_some_and(|node| node.is_paused) {
-            // It waits in a socket: the stopped process finds it when it goes on.
+            // The request waits in a socket until the paused process resumes.
             return self.schedule_on(node, 0, Event::Produce { key, to_all });
         }
         self.produce_on(node, key, to_all);
@@ -380,7 +383,8 @@ impl World<'_> {
             let View::Led(led) = &**replica.view() else {
                 return;
             };
-            // Some of what is committed: a history that is always cut at its end is soon empty.
+            // Delete only some of the committed records. A log that is always deleted up to its end
+            // would soon be empty.
             let back = self.rng.below(40);
             let before = log_content::raw(led.high_watermark()).saturating_sub(back);
             self.oracle.delete_below(key, before);

@@ -1,4 +1,5 @@
-//! What brokers ask the controller, and what it answers: the controller's own commands and outcomes.
+//! The brokers' calls to the controller and its answers, expressed as the controller's own commands
+//! and outcomes.
 
 pub(super) use ottla::controller::command::{
     AlterPartition, AlterReassignments, AssignReplicas, BrokerState, ChangeBroker, CreateTopics,
@@ -7,16 +8,16 @@ pub(super) use ottla::controller::command::{
 };
 pub(super) use ottla::controller::{Command, Outcome};
 
-/// Who waits for the outcome of a command.
+/// The party that waits for the outcome of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caller {
     /// A broker process, by the number of its call.
     Broker { node: usize, boot: u64, call: u64 },
-    /// The controller itself, or a client that does not care.
+    /// The controller itself, or a client that ignores the outcome.
     Nobody,
 }
 
-/// A command on its way, and who waits for it.
+/// A command in flight, with its caller.
 #[derive(Clone, Debug)]
 pub(super) struct Asked {
     pub(super) command: Command,

@@ -1,24 +1,28 @@
-//! What must hold after every step: the invariants R and S of the replicas, M of the metadata, and Q3 (ARCHITECTURE.md); and some
-//! that follow from them and are reported by name:
+//! The checks after every step: the invariants R and S of the replicas, M of the metadata, and Q3
+//! (ARCHITECTURE.md). Some rules that follow from them are reported by name:
 //!
 //! - `loss`: a leader that was elected cleanly has every record that was committed or acknowledged with `acks=all`.
 //! - R14: a leader that replaces a running one also has every record that the latter acknowledged with `acks=1`.
 //! - `divergence`: below their high watermarks the logs of a partition's replicas are the same.
 //! - `log matching`: two logs that have a batch of the same leader epoch and offset are the same up to it.
-//! - `decision`: what [`decisions`](crate::decisions) asks of each record of the metadata log.
-//! - `move`: the replicas that count are those from before a move, or a target that somebody asked for.
-//! - `orderly stop`: a node that stopped in order knows afterwards what was committed.
-//! - `refused`: a batch whose producer was told that it is not written is in no log, nor ever will be.
+//! - `decision`: each record of the metadata log passes the checks of
+//!   [`decisions`](crate::decisions).
+//! - `move`: the replicas that count are either those from before a move, or a target that was
+//!   requested.
+//! - `orderly stop`: a node that stopped cleanly still knows its high watermarks after the restart.
+//! - `refused`: a batch that was refused as not written is in no log, and never will be.
 //! - `wrong record`: a consumer gets whole batches with the right CRC, from the offset that it asked for and without a gap.
 //! - `compaction`, `producer`: a compacted log has the latest record of each key, and knows its producer's last batch.
 //! - `stopped`: no replica stops because of a broken invariant.
 //!
 //! How it is checked:
 //!
-//! - Per partition there is one committed history: what any leader's high watermark has passed. Nobody may ever show another
-//!   one, every clean leader begins with all of it, and whoever is in sync has it (R4).
-//! - Only an unclean election that the topic's setting or an operator chose may cut it: what was acknowledged is excused from
-//!   there on. An election by the most complete log must lose nothing.
+//! - Each partition has one committed history, which consists of the batches that any leader's high
+//!   watermark has passed. No replica may ever show a different history. Every cleanly elected
+//!   leader starts with all of it, and every replica in the ISR has it (R4).
+//! - Only an unclean election that the topic's setting or an operator chose may truncate that
+//!   history. The loss of acknowledged records is excused from that offset on. An election by the
+//!   most complete log must lose nothing.
 //! - The reversal of a mirror cuts it at the end that both clusters share. `policy_rules` has the rules of mirrors and tiers.
 //! - The logs of a node with damaged files are not read until the node is whole again, because a read would find the damage on the
 //!   node's behalf. Their offsets are still checked, and so is whatever consumers and other replicas get from them.
@@ -69,24 +73,25 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Everything that is known of the past.
+/// The checker's record of everything that has happened so far.
 #[derive(Debug, Default)]
 pub(super) struct Oracle {
     histories: BTreeMap<ReplicaKey, History>,
-    /// Who led in each leader epoch: the node, and its `boot`.
+    /// The leader of each leader epoch, as its node and its `boot`.
     leaders: BTreeMap<(ReplicaKey, LeaderEpoch), (usize, u64)>,
     marks: BTreeMap<(usize, u64, ReplicaKey), Mark>,
     contents: BTreeMap<(usize, u64, ReplicaKey), Content>,
     left: BTreeMap<(usize, ReplicaKey), Left>,
-    /// How far a log was known to be committed when its node last stopped in order.
+    /// Each log's high watermark when its node last stopped cleanly.
     known_at_stop: BTreeMap<(usize, ReplicaKey), u64>,
-    /// Replicas that the metadata has taken from a node, and in which version: the node may not know it yet.
+    /// The replicas that the metadata have removed from a node, each with the version that did so.
+    /// The node may not know it yet.
     moved_away: BTreeMap<(usize, ReplicaKey), ImageVersion>,
-    /// Where each partition was ever asked to move.
+    /// Every target that a move of each partition has ever requested.
     pub(super) targets: BTreeSet<(ReplicaKey, BTreeSet<i32>)>,
-    /// The highest offset below which records were asked to be deleted.
+    /// The highest offset below which a deletion of records was requested.
     deleted_below: BTreeMap<ReplicaKey, u64>,
-    /// The compacted topic, whose logs need not be the same, and what they must hold.
+    /// The compacted topic, whose replicas' logs may differ. `writer` knows what they must hold.
     pub(super) table: Option<TopicId>,
     pub(super) writer: Writer,
     /// Even a chosen unclean election must lose nothing, because an operator asks for one only when all nodes are back.
@@ -95,7 +100,7 @@ pub(super) struct Oracle {
     pub(super) handovers: Handovers,
 }
 
-/// What a check needs besides the past.
+/// The current state of the cluster, which the checks compare with the oracle.
 pub(super) struct Scene<'a> {
     pub(super) nodes: &'a [Node],
     pub(super) truth: &'a MetadataImage,
@@ -114,7 +119,8 @@ impl Scene<'_> {
         self.nodes.get(node).is_some_and(Node::is_injured)
     }
 
-    /// The logs of those that are in sync by the metadata, as far as they run and are the processes that the metadata mean.
+    /// The logs of the ISR's members according to the metadata. A member is left out unless its
+    /// running process is the registered one.
     fn in_sync(&self, key: ReplicaKey) -> Vec<(usize, Arc<LogView>)> {
         let Some(partition) = self.partition(key) else {
             return Vec::new();
@@ -133,7 +139,7 @@ impl Scene<'_> {
 }
 
 impl Scene<'_> {
-    /// The leader leads, and what it has is committed and known to be so everywhere.
+    /// Checks that only `leader` leads, and that every replica's high watermark is at its log end.
     fn check_level(&self, key: ReplicaKey, leader: BrokerId) -> Result<(), Violation> {
         for (node, machine) in self.nodes.iter().enumerate() {
             let process = machine.process.as_ref();
@@ -175,7 +181,7 @@ pub(super) fn broken(rule: &'static str, node: usize, key: ReplicaKey, what: &st
 }
 
 impl Oracle {
-    /// Looks at all replicas of a node.
+    /// Checks all replicas of a node.
     pub(super) fn check_node(
         &mut self,
         scene: &Scene<'_>,
@@ -225,7 +231,8 @@ impl Oracle {
             if let Some(source) =
                 source.filter(|it| it.is_forked_from(log) && mark.epoch.get() > SOURCE_EPOCH)
             {
-                // The records that a reversal has given up do not count as committed, even before they are set aside.
+                // The records that a reversal has discarded do not count as committed, even before
+                // they are set aside.
                 mark.high_watermark = mark
                     .high_watermark
                     .min(source.shared_end)
@@ -325,7 +332,7 @@ impl Oracle {
         last.map_or(0, |batch| batch.last + 1)
     }
 
-    /// A reversal has given up the records from `shared_end` on.
+    /// Records that a reversal has discarded the records from `shared_end` on.
     pub(super) fn reverse(&mut self, key: ReplicaKey, shared_end: u64) {
         self.histories.entry(key).or_default().cut_at(shared_end);
     }
@@ -359,7 +366,8 @@ impl Oracle {
             return bad("R5", "it acts under an older leader epoch than before");
         }
         let source = self.policy.sources.get(&key);
-        // A mirrored log that begins anew at its source's start moves its high watermark without committing anything.
+        // A mirrored log that restarts at its source's log start moves its high watermark without
+        // committing anything.
         let is_skipped_to = source.is_some() && now.high_watermark == now.log_start;
         if let Some(before) = before.filter(|before| before.log_end > now.log_end) {
             counts.add("truncation of a batch or more");
@@ -415,10 +423,11 @@ impl Oracle {
             .range(now.epoch..)
             .any(|unclean| *unclean > now.epoch)
         {
-            // Its words are of a past that an unclean election has ended.
+            // This leader's history was superseded by a later unclean election.
             return Ok(());
         }
-        // One that hears late of its own election, after others have led, may lack what they committed.
+        // A leader that learns of its election late, after others have led, may lack the records
+        // that they committed.
         let is_late = history.latest > Some(now.epoch);
         history.latest = history.latest.max(Some(now.epoch));
         if is_new && !is_late {
@@ -456,7 +465,8 @@ impl Oracle {
                 history.end = batch.last + 1;
                 history.committed.insert(batch.base, batch);
             }
-            // What lies at the log's end and is gone at its start was deleted.
+            // The last committed records may already be deleted, so the batches alone may not reach
+            // the high watermark.
             history.end = history.end.max(now.high_watermark);
             let (epoch, end) = (now.epoch, history.end);
             self.check_in_sync(scene, (node, key), epoch, end)?;
@@ -464,7 +474,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Compares what is new in a log with all other logs and with what was committed.
+    /// Compares a log's new batches with all other logs and with the committed history.
     fn check_content(
         &mut self,
         (node, boot, key): (usize, u64, ReplicaKey),
@@ -495,7 +505,8 @@ impl Oracle {
             content.batches =
                 batches(log, 0, u64::MAX).map_err(|error| broken("S5", node, key, &error))?;
         }
-        // A replica of before an unclean election knows a past that is over, until its leader has told it.
+        // After an unclean election, a replica keeps the superseded history until its leader
+        // corrects it.
         if history.unclean.is_empty() {
             let from = before.filter(|_| is_longer);
             let from = from.map_or(0, |before| before.high_watermark);
@@ -505,7 +516,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// R4: whoever the metadata call in sync has what the leader calls committed.
+    /// R4: every member of the ISR in the metadata has all records that the leader considers
+    /// committed.
     fn check_in_sync(
         &self,
         scene: &Scene<'_>,
@@ -538,7 +550,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// A producer was told that all have its batch.
+    /// Records and checks a batch that was acknowledged with `acks=all`.
     pub(super) fn acknowledged(
         &mut self,
         scene: &Scene<'_>,
@@ -577,7 +589,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// A producer was told that its batch is not in the log, nor ever will be.
+    /// Records and checks a batch that was refused as not written. It must never be in any log.
     pub(super) fn refused(
         &mut self,
         (node, key): (usize, ReplicaKey),
@@ -598,7 +610,7 @@ impl Oracle {
         history.is_some_and(|history| !history.unclean.is_empty())
     }
 
-    /// R4: whoever is let in has all that is committed.
+    /// R4: a replica that joins the ISR has all committed records.
     fn check_joined(
         &self,
         scene: &Scene<'_>,
@@ -616,7 +628,7 @@ impl Oracle {
             let Some(history) = self.histories.get(&key).filter(|_| !self.has_lost(key)) else {
                 continue;
             };
-            // Whoever was elected was in sync before, unless it was let in by the same change.
+            // An elected replica was in sync before, unless the same change added it to the ISR.
             if old.leader_epoch != change.new.leader_epoch
                 && !may_let_in_and_elect(images, old, &change.new)
             {
@@ -644,7 +656,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// R7: what a consumer was given is committed.
+    /// R7: a consumer receives only committed batches.
     pub(super) fn consumed(
         &self,
         (node, key): (usize, ReplicaKey),
@@ -675,13 +687,15 @@ impl Oracle {
         Ok(())
     }
 
-    /// The process of a node is about to end, or to stop: what its logs hold, as far as they were ever open.
+    /// Records the contents of a node's logs just before its process dies or stops. This covers
+    /// only the logs that the process has opened.
     pub(super) fn leave(&mut self, machine: &Node, node: usize, is_whole: bool) {
         let Some(process) = &machine.process else {
             return;
         };
         if !is_whole {
-            // What an orderly stop has recorded is promised only to the next process, which may not have opened every log.
+            // The state that a clean stop recorded is guaranteed only to the next process, which
+            // may not have opened every log.
             self.known_at_stop.retain(|(at, _), _| *at != node);
         }
         let own = self.contents.iter();
@@ -698,7 +712,7 @@ impl Oracle {
         }
     }
 
-    /// A process has stopped in order: whatever it knew, the next one knows.
+    /// Records a clean stop. The next process must know every high watermark that this one knew.
     pub(super) fn stopped_in_order(&mut self, node: usize, boot: u64) {
         let own = self.marks.iter();
         let own = own.filter(|((at, of, _), _)| (*at, *of) == (node, boot));
@@ -706,13 +720,13 @@ impl Oracle {
         self.known_at_stop.extend(known);
     }
 
-    /// Somebody asks for records below this to be deleted.
+    /// Records a request to delete the records below `before`.
     pub(super) fn delete_below(&mut self, key: ReplicaKey, before: u64) {
         let known = self.deleted_below.entry(key).or_default();
         *known = before.max(*known);
     }
 
-    /// What a process left in its page cache is gone after all.
+    /// Records that the data that a dead process left in the page cache have been lost after all.
     pub(super) fn lose_page_cache(&mut self, node: usize) {
         for ((at, _), left) in &mut self.left {
             left.is_whole &= *at != node;
@@ -738,7 +752,8 @@ impl Oracle {
         self.marks.retain(|(at, _, _), _| *at != node);
     }
 
-    /// An operator has given up the records of a hole, and other batches take their place.
+    /// Records that an operator has skipped the offsets of a hole, so that other batches take their
+    /// place.
     ///
     /// Only the loss of deleted records is excused: the deletion may have reached every replica but the damaged one.
     pub(super) fn give_up(&mut self, key: ReplicaKey, hole: &Range<Offset>) {
@@ -753,7 +768,8 @@ impl Oracle {
         }
     }
 
-    /// A replica that was moved away is gone, and one that comes later begins anew.
+    /// Forgets the replicas that were moved off a node. A replica that returns later starts from
+    /// scratch.
     fn forget_moved(
         &mut self,
         node: usize,
@@ -773,7 +789,7 @@ impl Oracle {
         }
     }
 
-    /// What the metadata became, in one entry.
+    /// Checks the changes that one entry made to the metadata.
     pub(super) fn check_entry(
         &mut self,
         before: &MetadataImage,
@@ -784,7 +800,7 @@ impl Oracle {
     ) -> Result<(), Violation> {
         let after = scene.truth;
         let delta = MetadataDelta::between(before, after);
-        // Who might have led cleanly, before and after.
+        // Finds a replica that could have been elected cleanly, both before and after the entry.
         let alive = |key, (old, new): (&PartitionImage, &PartitionImage)| {
             let both = |id: &BrokerId| before.brokers().find(*id).zip(after.brokers().find(*id));
             let lives = |id: &BrokerId| {
@@ -795,7 +811,7 @@ impl Oracle {
                     was.epoch == is.epoch && was.is_active() && is.is_active() && has_home
                 })
             };
-            // One that was fenced may be let in again in the same entry.
+            // A broker that was fenced may be readmitted by the same entry.
             let eligible = eligible(old).iter().copied();
             let kept = eligible.filter(|id| !is_removed_in(entry, key, *id));
             kept.filter(|id| !fenced.contains(id)).find(lives)
@@ -845,7 +861,7 @@ impl Oracle {
         self.check_joined(scene, [before, after], &delta)
     }
 
-    /// Elections; also counts what kind of change it was.
+    /// Checks the election in a partition's change, if there is one, and counts the kind of change.
     fn check_change(
         &mut self,
         (images, key): ([&MetadataImage; 2], ReplicaKey),
@@ -883,14 +899,17 @@ impl Oracle {
         if old.leader.is_some_and(has_handed_over) {
             counts.add("damaged leader replaced");
         }
-        // Whoever is elected out of neither set may lack records. A partition may be called recovering for longer.
+        // A leader from outside both the ISR and the ELR may lack records. The recovery state does
+        // not identify such an election, because it may last longer.
         let winner = new.leader.filter(|_| new.leader_epoch > old.leader_epoch);
         let winner = winner.filter(|id| !old.isr.contains(id) && !old.elr.contains(id));
-        // The last one to come into sync may end a move or replace a damaged leader, and lead at once. That it has everything is R4.
+        // The last replica to catch up may complete a move or replace a damaged leader, and lead at
+        // once. The check of R4 ensures that it has all records.
         let is_let_in = may_let_in_and_elect(images, old, new)
             && new.recovery_state == RecoveryState::Recovered;
         let winner = winner.filter(|_| !is_let_in);
-        // Of several changes in one entry only the last is seen: the winner may have come into a set in between.
+        // If one entry has several changes, only their result is visible. The winner may have
+        // joined the ISR or the ELR in between.
         let winner = winner.filter(|_| is_one || new.recovery_state == RecoveryState::Recovering);
         let is_unclean = winner.is_some();
         if new.unclean_epoch != old.unclean_epoch {
@@ -935,7 +954,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Everything is healed: all replicas are the same, and have everything.
+    /// Checks, once all faults are healed, that all replicas are equal and have every record.
     pub(super) fn check_end(&mut self, scene: &Scene<'_>) -> Result<(), Violation> {
         for topic in scene.truth.topics().iter() {
             for (partition, image) in topic.partitions() {

@@ -1,4 +1,4 @@
-//! Producers: what they send, and what they were told.
+//! The simulated producers: their requests and the answers that they receive.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -18,7 +18,7 @@ use ottla_storage::{Clock as _, Offset};
 use super::node::SimClock;
 use crate::rng::Rng;
 
-/// What a process answered to a client: by which process, to what, and how.
+/// An answer to a client, with the node that gave it and the request that it belongs to.
 #[derive(Clone, Debug)]
 pub(super) struct Told {
     pub(super) node: usize,
@@ -29,17 +29,17 @@ pub(super) struct Told {
     pub(super) answer: Answer,
 }
 
-/// What a client can make of an answer.
+/// The meaning of an answer for the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Done(Done),
-    /// Nothing of it is in the log, nor ever will be.
+    /// No part of the batch is in the log, or ever will be.
     NotWritten,
-    /// The same, because the topic is mirrored.
+    /// Not written, because the topic is mirrored.
     ReadOnly,
-    /// The producer has sent another batch before, or not yet.
+    /// The batch's sequence number is not the next one of its producer.
     OutOfSequence,
-    /// Nobody can tell.
+    /// The outcome is unknown.
     Unclear,
 }
 
@@ -63,7 +63,7 @@ impl Answer {
     }
 }
 
-/// Where answers are collected until the step is over.
+/// Collects the answers until the step is over.
 #[derive(Debug, Default)]
 pub(super) struct Ears(Mutex<Vec<Told>>);
 
@@ -90,7 +90,7 @@ impl Asker for Client {
     }
 }
 
-/// A batch that nobody else sends.
+/// Builds a batch with unique contents, and returns it with its number of records.
 pub(super) fn batch(clock: &SimClock, number: u64, rng: &mut Rng) -> (BytesMut, u64) {
     let records = 1 + rng.below(3);
     let mut builder = BatchBuilder::new();
@@ -142,7 +142,8 @@ pub(super) fn produce(
     submit(replica, request);
 }
 
-/// Asks a replica to drop what is below its high watermark, or below `before`.
+/// Asks a replica to delete the records below `before`, or below its high watermark if that is
+/// `None`.
 pub(super) fn delete(
     replica: &Replica,
     (node, ears): (usize, &Arc<Ears>),
@@ -179,6 +180,6 @@ fn asked_by(ears: &Arc<Ears>, told: Told) -> AskedBy {
 
 fn submit(replica: &Replica, request: Request) {
     let mut submission = Submission::from(request);
-    // Full is refused: the client hears nothing, which is what it hears of a node that is busy.
+    // A full queue drops the request. The client then gets no answer, as from a busy node.
     let _ = replica.poll_submit(&mut submission, Waker::noop());
 }

@@ -1,4 +1,5 @@
-//! The controller on the quorum's leader: the node's decisions and sessions, one group of commands in flight.
+//! The controller on the quorum's leader. It runs the real decisions and sessions, with one group
+//! of commands in flight.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::call::{Asked, BrokerState, ChangeBroker};
 /// The controller of one term.
 pub(super) struct Controller {
     pub(super) term: u64,
-    /// The barrier was passed.
+    /// Whether the controller has passed the barrier at the start of its term.
     pub(super) is_active: bool,
     pub(super) sessions: Sessions,
     pub(super) waiting: VecDeque<Asked>,
@@ -30,7 +31,8 @@ pub(super) struct InFlight {
     pub(super) number: u64,
     pub(super) asked: Vec<Asked>,
     pub(super) decisions: Vec<Decided>,
-    /// How many entries were committed and not in the image that it was decided over.
+    /// The number of committed entries that were missing from the image on which the group was
+    /// decided.
     pub(super) behind: usize,
 }
 
@@ -38,7 +40,8 @@ pub(super) struct InFlight {
 pub(super) enum Next {
     Barrier,
     Propose(Vec<Record>),
-    /// Nothing. No controller should ever do so: it would not notice that another one has taken its place.
+    /// Answer without waiting. No controller should ever do this, because it would not notice that
+    /// it has been replaced.
     Answer,
 }
 
@@ -55,20 +58,21 @@ impl Controller {
         }
     }
 
-    /// Takes a command: who is heard of is alive from now on.
+    /// Queues a command. A command that shows its sender to be alive also renews that broker's
+    /// session.
     pub(super) fn take(&mut self, now: MonoMillis, asked: Asked) {
         self.sessions.hear(now, &asked.command);
         queue_up(&mut self.waiting, asked);
     }
 
-    /// Has the broker fenced whose session has ended, if one did.
+    /// Fences a broker whose session has expired, if there is one.
     pub(super) fn expire(&mut self, now: MonoMillis, image: &MetadataImage) {
         if let Some((broker, epoch)) = self.sessions.take_expired(now, image) {
             self.fence(broker, epoch);
         }
     }
 
-    /// Somebody says that a process is gone, and it is.
+    /// Handles a correct report that a broker's process has died.
     pub(super) fn is_gone(
         &mut self,
         now: MonoMillis,
@@ -88,7 +92,7 @@ impl Controller {
             .push_front(Asked::by_nobody(Command::ChangeBroker(change)));
     }
 
-    /// Has leaderships brought back, from time to time.
+    /// Periodically queues a command that returns leaderships to the preferred replicas.
     pub(super) fn balance(&mut self, now: MonoMillis, interval: Duration) {
         if self.balance_at <= now {
             self.balance_at = now.saturating_add(interval);
@@ -97,7 +101,8 @@ impl Controller {
         }
     }
 
-    /// Another process in a broker's place: the one before is dead, as every one of the same disk is, so its probe says so.
+    /// Ends the session of each broker for which a new process is registering. The old process used
+    /// the same disk, so it is dead, and a probe would confirm that.
     fn end_rivals(&mut self, now: MonoMillis, image: &MetadataImage) {
         let mut rivals = Vec::new();
         for asked in &self.waiting {
@@ -112,7 +117,8 @@ impl Controller {
         }
     }
 
-    /// Decides what waits, as far as it fits one group, over an image that is `behind` by some entries.
+    /// Decides as many waiting commands as fit in one group. The image lacks `behind` committed
+    /// entries.
     pub(super) fn decide(
         &mut self,
         now: MonoMillis,
@@ -146,7 +152,7 @@ impl Controller {
         Some(next)
     }
 
-    /// The group was rejected: it is decided again.
+    /// Requeues the commands of a rejected group, so that they are decided again.
     pub(super) fn put_back(&mut self, asked: Vec<Asked>) {
         for each in asked.into_iter().rev() {
             self.waiting.push_front(each);

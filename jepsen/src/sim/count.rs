@@ -1,4 +1,4 @@
-//! How often each kind of event happened: a history in which nothing happens shows nothing.
+//! Counts each kind of event, because a history in which nothing happens proves nothing.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -114,7 +114,7 @@ impl Default for Counts {
 }
 
 impl Counts {
-    /// Nothing has happened yet.
+    /// Counts for these kinds, all starting at zero.
     pub(super) fn of_kinds(kinds: &[&'static str]) -> Self {
         Self {
             kinds: kinds.to_vec(),

@@ -28,14 +28,15 @@ const SECTOR: usize = 512;
 /// The base offset, the length and the leader epoch of a batch, which its CRC does not cover.
 const UNCOVERED: usize = 16;
 
-/// Damage that a node has not got over yet.
+/// Damage that a node has not repaired yet.
 #[derive(Clone, Debug)]
 pub(super) struct Injury {
     /// The log whose records may be lost, if the damage is to one log's segments.
     pub(super) log: Option<ReplicaKey>,
     /// The offsets that may be lost, if the damage cannot spread to others.
     pub(super) confined_to: Option<Range<u64>>,
-    /// The process that may not notice the damage, because only a start reads the file or looks for its name.
+    /// The boot of a process that may not notice the damage, because the file is read or looked up
+    /// only at startup.
     pub(super) hidden_from: Option<u64>,
 }
 
@@ -102,7 +103,8 @@ impl World<'_> {
         self.injure(node, injury, has_records);
     }
 
-    /// A power cut can tear the journal and take a log's first segment as well. The node cannot tell that from damage, so it has a hole.
+    /// Notes a hole that a power cut has caused by tearing the journal and also losing a log's
+    /// first segment. The node cannot tell that from damage.
     pub(super) fn note_torn_journal(&mut self, node: usize) {
         let Some(machine) = self.nodes.get_mut(node).filter(|it| !it.is_injured()) else {
             return;
@@ -147,7 +149,7 @@ impl World<'_> {
         }
     }
 
-    /// Puts the snapshot in the place of the node's disk.
+    /// Replaces the node's disk with its snapshot.
     pub(super) fn restore(&mut self, node: usize) {
         let injury = Injury {
             log: None,
@@ -205,7 +207,7 @@ impl World<'_> {
     }
 }
 
-/// The files of a kind that are not empty.
+/// The non-empty files of the kind `target`.
 fn files(disk: &SimDisk, target: Target) -> Vec<PathBuf> {
     let fs = disk.mount();
     let within = |dir: &Path| {
@@ -244,7 +246,8 @@ fn key_of(image: &MetadataImage, path: &Path) -> Option<ReplicaKey> {
     })
 }
 
-/// The offsets of a segment that is sealed and synced. Damage in any other one may be taken for a torn tail, which ends the log.
+/// The offsets of a segment, if it is sealed and synced. Damage in any other segment may be
+/// mistaken for a torn tail, which ends the log.
 fn settled_offsets(machine: &Node, key: ReplicaKey, segment: &Path) -> Option<Range<u64>> {
     let base_of = |name: &str| name.strip_suffix(".log")?.parse::<u64>().ok();
     let base = base_of(segment.file_name()?.to_str()?)?;

@@ -26,7 +26,8 @@ impl World<'_> {
             && controller.is_some_and(|controller| controller.term == self.quorum.term)
     }
 
-    /// A node hears that it leads: it applies all there is before it decides anything.
+    /// Starts the controller on a node that has learned that it leads. The node applies the whole
+    /// log before it decides anything.
     pub(super) fn lead(&mut self, node: usize, term: u64) -> Result<(), Violation> {
         if self.quorum.term != term || self.quorum.leader != Some(node) {
             return Ok(());
@@ -63,7 +64,7 @@ impl World<'_> {
             }
             self.propose(node, number, &image, first);
         }
-        // Whoever does not run any more is found out by a knock.
+        // Probes detect the brokers whose processes are no longer running.
         if self.plan.shape.probes {
             for registered in image.brokers().iter().filter(|broker| !broker.is_fenced) {
                 let after = 1 + self.rng.below(20);
@@ -76,7 +77,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// A leader hears that it leads no more, as soon as anybody can tell it.
+    /// Stops a deposed controller, as soon as the new leader can reach its node.
     pub(super) fn deposed(&mut self, node: usize, term: u64) {
         let is_reached = self
             .quorum
@@ -105,7 +106,7 @@ impl World<'_> {
         let Some(leader) = self.quorum.leader.filter(|_| !is_alive) else {
             return;
         };
-        // A port that is refused is heard of over an open link only.
+        // The controller sees a refused connection only over an open link.
         if !self.links.is_open_both_ways(leader, position(id)) {
             return;
         }
@@ -118,7 +119,7 @@ impl World<'_> {
         }
     }
 
-    /// Decides what waits at the controller of this node, if it is one.
+    /// Decides the commands that wait at this node, if it is the active controller.
     pub(super) fn decide(&mut self, node: usize) {
         let (now, number) = (self.mono(), self.number());
         let seed = (u128::from(self.rng.next_u64()) << 64) | u128::from(self.rng.next_u64());
@@ -185,7 +186,7 @@ impl World<'_> {
             return Ok(());
         };
         if self.quorum.leader != Some(pending.by) || !self.has_majority(pending.by) {
-            // It waits for a majority, or for the next leader.
+            // The entry waits for a majority, or for the next leader.
             self.quorum.pending = Some(pending);
             self.schedule(self.now + 15, None, Event::Commit(number));
             return Ok(());
@@ -209,7 +210,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// The group's facts are in the image: its commands are answered.
+    /// Answers a group's commands, once its records are in the image.
     pub(super) fn decided(
         &mut self,
         node: usize,

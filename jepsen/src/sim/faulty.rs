@@ -1,4 +1,5 @@
-//! One node that stays alive and is wrong, and what the controller does about such nodes (decisions 0044 and 0045).
+//! Simulates one faulty node that stays alive, and the controller's reaction to it (decisions 0044
+//! and 0045).
 //!
 //! The checkups themselves are not simulated. Their conclusions come at random instead, so the invariants must hold even if they are wrong.
 
@@ -41,7 +42,7 @@ pub(super) enum Fault {
         port: Port,
         is_incoming: bool,
     },
-    /// Pauses follow in the plan.
+    /// Only marks the fault. Separate pause events in the plan make the node limp.
     Limp,
     SlowDisk,
     Clock {
@@ -170,7 +171,7 @@ impl World<'_> {
         misconfigured.is_some_and(|node| replicas == [broker(node).get()])
     }
 
-    /// Has the controller record the settings of all nodes, if they differ.
+    /// Makes the controller record the settings of all nodes, if they differ.
     pub(super) fn declare_settings(&mut self) {
         if self.plan.shape.misconfigured.is_some() {
             self.counts.add("node with settings that delete everything");

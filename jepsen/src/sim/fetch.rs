@@ -1,4 +1,5 @@
-//! Fetching: what a follower's request and a leader's response say, and how a leader reads one partition by the node's own rules.
+//! The contents of a follower's fetch and of a leader's response, and the leader's read of one
+//! partition, which uses the node's real code.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use ottla_storage::{LeaderEpoch, Offset};
 
 use super::node::Process;
 
-/// A waker that the world looks at after each step, so that a wake-up which is lost shows.
+/// A waker that the simulator checks after each step, so that a lost wake-up is detected.
 #[derive(Debug, Default)]
 pub(super) struct Alarm(AtomicBool);
 
@@ -34,7 +35,7 @@ impl Alarm {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// Whether it has rung since this was last asked.
+    /// Whether the alarm has rung since the last call.
     pub(super) fn has_rung(&self) -> bool {
         self.0.swap(false, Ordering::Relaxed)
     }
@@ -110,14 +111,15 @@ pub(super) struct Fetched {
     pub(super) data: PartitionData<'static>,
     /// Where the leader's log starts and ends, if the fetch was out of range. A node asks for these separately.
     pub(super) bounds: Option<(Offset, Offset)>,
-    /// For the counts only: it has records that follow others which were not acknowledged yet.
+    /// Only for the counts. Set if the records follow others that the follower has not acknowledged
+    /// yet.
     pub(super) is_ahead: bool,
     /// For the checks only: the leader epoch in which it was read.
     pub(super) leader_epoch: i32,
 }
 
 impl Fetched {
-    /// What it means to the follower.
+    /// Converts the response into the answer that the follower's replica takes.
     pub(super) fn answer(&self) -> Option<Answer> {
         if self.data.error_code.is_error() {
             let bounds = self.bounds;
@@ -158,7 +160,7 @@ impl Target {
         }
     }
 
-    /// Tells the replica how far the follower is.
+    /// Reports the follower's progress to the leader's replica.
     pub(super) fn note_progress(&self, follower: Follower) {
         if let Some(replica) = &self.replica
             && let View::Led(led) = &**replica.view()
@@ -168,7 +170,7 @@ impl Target {
         }
     }
 
-    /// Reads it for a response that has `bytes` already and may have `bytes_max`.
+    /// Reads the partition for a response that already has `bytes` and is limited to `bytes_max`.
     pub(super) fn read(&self, bytes: u64, bytes_max: u64) -> PartitionRead {
         let Some(replica) = &self.replica else {
             return PartitionRead::error(ErrorCode::NotLeaderOrFollower);
@@ -191,7 +193,7 @@ impl Target {
         }
     }
 
-    /// What the response says of it.
+    /// Builds the partition's part of the response.
     pub(super) fn fetched(&self, read: &PartitionRead) -> Fetched {
         let records = read.range.as_ref();
         let records = records.map(ottla_storage::FileRange::read_to_vec);
@@ -233,7 +235,7 @@ pub(super) fn bytes_of(read: &PartitionRead) -> u64 {
     read.range.as_ref().map_or(0, ottla_storage::FileRange::len)
 }
 
-/// Whether a fetch that has read this does not wait.
+/// Whether this read completes a fetch without further waiting.
 pub(super) fn is_worth_sending(read: &PartitionRead) -> bool {
     bytes_of(read) > 0
         || read.error_code.is_error()

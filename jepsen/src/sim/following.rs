@@ -1,7 +1,8 @@
-//! A follower's side of fetching: the node's own bookkeeping says what each fetch names, and when one is sent.
+//! A follower's side of fetching. The node's real bookkeeping decides which partitions each fetch
+//! names, and when it is sent.
 //!
-//! The rule "wake-up" compares that with a look at every partition: the session holds no position that is out of date, and an answer
-//! leaves out no partition whose high watermark has moved.
+//! The rule "wake-up" compares that with a scan of all partitions: the session must hold no
+//! outdated position, and an answer must omit no partition whose high watermark has moved.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -29,7 +30,7 @@ const FETCH_TIMEOUT: u64 = 100;
 /// A leader, and whether the replicas that are fetched over this connection are in sync.
 pub(super) type Lane = (BrokerId, bool);
 
-/// What a process keeps for fetching from its leaders.
+/// A process's state for fetching from its leaders.
 #[derive(Debug, Default)]
 pub(super) struct Following {
     leader_of: BTreeMap<ReplicaKey, Lane>,
@@ -41,13 +42,14 @@ pub(super) struct Following {
 struct Link {
     partitions: Partitions,
     alarm: Arc<Alarm>,
-    /// The moment for which a look is scheduled.
+    /// The time for which the task's next wake-up is scheduled.
     timer: Option<MonoMillis>,
     pipeline: Pipeline,
     out: VecDeque<Out>,
     /// The fetch whose answer is due, and the number of its timeout.
     due: Option<(u64, u64)>,
-    /// For the checks: what the requests have asked, and what the answers have told.
+    /// For the checks: the positions that the requests have sent, and the state that the answers
+    /// have reported.
     asked: BTreeMap<ReplicaKey, Position>,
     told: BTreeMap<ReplicaKey, Told>,
     replicas: BTreeMap<ReplicaKey, Arc<Replica>>,
@@ -144,7 +146,7 @@ impl Link {
         Some((ask, grant))
     }
 
-    /// A partition of the session that stands elsewhere by now.
+    /// Finds a partition whose position in the session no longer matches its replica.
     fn outdated(&self, process: &Process) -> Option<ReplicaKey> {
         let is_there = |key: &ReplicaKey, asked: &Position| {
             let view = process.replica(*key).map(|replica| replica.view_owned());
@@ -176,7 +178,7 @@ impl Link {
         }
     }
 
-    /// Takes in the answers that have arrived, in the order of their fetches.
+    /// Processes the answers that have arrived, in the order of their fetches.
     fn hear_all(
         &mut self,
         moment: (MonoMillis, Limit<'_>),
@@ -256,7 +258,7 @@ impl Link {
 }
 
 impl World<'_> {
-    /// The task of one leader runs until it waits again.
+    /// Runs the fetch task for one leader until it waits again.
     pub(super) fn fetch(&mut self, node: usize, leader: Lane) -> Result<(), Violation> {
         let shape = &self.plan.shape;
         let has_grants = ![node, position(leader.0)]

@@ -1,32 +1,40 @@
-//! Consumer groups in one thread: the coordinator's own shards, with their clients, their log and their metadata simulated.
+//! Consumer groups in one thread: the coordinator's real shards, with simulated clients, log and
+//! metadata.
 //!
-//! - What runs is what the node runs: `Shard`, with the batches that the node writes, byte for byte, and the metadata's
-//!   image. Around it stands what `coordinator::partition` is on the node: appends that are late or refused, a high
-//!   watermark that lags, a load after every move, of a log that the cleaner has come by. A new coordinator's log is any
-//!   part of the old one's that has everything committed, and the old one goes on answering for a while (a zombie).
-//! - Members are of both protocols, static and dynamic, eager and cooperative; they are slow, silent, crash, lose answers,
-//!   ask twice and under former names, change the protocol; admins and simple consumers are there as well.
-//! - A history is a plan that is drawn from a seed, each event with its own randomness, so that leaving events out leaves
-//!   the others as they are. A plan that fails is cut down.
+//! - The simulator runs the node's own `Shard` and metadata image, and writes exactly the batches
+//!   that the node writes. A model replaces `coordinator::partition`. It has late or refused
+//!   appends, a lagging high watermark, and a load after every move, from a log that the cleaner
+//!   may have compacted. A new coordinator's log is any part of the old one's that has all
+//!   committed records. The old coordinator keeps answering for a while, as a *zombie*.
+//! - Members use both protocols, and are static or dynamic, eager or cooperative. They can be slow
+//!   or silent, crash, lose answers, repeat requests, use former ids and change their protocol.
+//!   There are also admins and simple consumers.
+//! - A history is a plan that is drawn from a seed. Each event has its own randomness, so removing
+//!   events does not change the others. A failing plan is shrunk.
 //!
 //! Checked after every step:
-//! - C1: what a member is told of its generation or epoch is what the committed log says of it, or said, whoever coordinates:
-//!   nothing is announced that could be undone. All parts of a classic generation are one assignment without overlaps. In a
-//!   consumer group no partition is two members' at any moment: a member owns what it was told until it says that it owns
-//!   less, or the committed log has it no more. In the log itself no partition is two members'.
-//! - C2: a fetch tells what was committed at some moment between question and answer, and nothing older than the last
-//!   commit that was acknowledged before the question, unless the log has let it go. It does that with what was deleted, or
-//!   was of no use for long enough (KIP-211). An acknowledged commit is in the committed log.
-//! - C4: who is refused has written nothing. A commit that was refused for certain is never in the log. Whose instance id
-//!   or membership the committed log has given to others is never told that all is well.
-//! - Every question is answered once, all of them in the end; after a tick no deadline is in the past; generations and
-//!   epochs rise as long as a group has members; the committed log, replayed, is the groups that are there, however much of
-//!   it was compacted; and without members all groups go in the end.
+//! - C1: any generation or epoch that a coordinator announces to a member is, or once was, in the
+//!   committed log, so no announcement can be undone. All parts of a classic generation form one
+//!   assignment without overlaps. In a consumer group, no partition has two owners at any moment. A
+//!   member owns its announced partitions until it reports that it owns fewer, or the committed log
+//!   no longer has the member. The log itself never gives a partition to two members.
+//! - C2: an offset fetch returns an offset that was committed at some moment between the request
+//!   and the answer. It is never older than the last commit that was acknowledged before the
+//!   request, unless the log has dropped that commit. The log drops offsets that were deleted or
+//!   have expired (KIP-211). An acknowledged commit is in the committed log.
+//! - C4: a refused request has written nothing. A commit that was definitely refused is never in
+//!   the log. A member never gets a successful answer once the committed log has given its instance
+//!   id or its membership to another member.
+//! - Every request is answered once, and all are answered in the end. After a tick, no deadline is
+//!   in the past. Generations and epochs rise as long as a group has members. Replaying the
+//!   committed log gives the current groups, however much of it was compacted. Without members, all
+//!   groups are removed in the end.
 //!
-//! What a zombie says after the move is left out where only the node around it can help: fetched offsets (the broker
-//! answers them only if the controller has answered it within its session), and "all is well" to members that its
-//! successor has removed. So is what a member reads on a zombie's word alone, which has to be what the committed log once
-//! said: it moves no partition.
+//! Some answers of a zombie are not checked, because only the node around it could get them right.
+//! These are fetched offsets, which the broker returns only if the controller has answered it
+//! within its session, and successful answers to members that the zombie's successor has removed.
+//! An assignment that a member has only from a zombie must match an earlier state of the committed
+//! log, but does not count as moving a partition.
 
 mod announced;
 mod assignment;
@@ -77,7 +85,8 @@ mod tests {
         assert!(!report.breaks(rule), "{report}");
     }
 
-    /// As far as so few histories can show. The rules that have tests of their own are here as well.
+    /// Checks all rules, as far as so few histories can. This includes the rules that have their
+    /// own tests.
     #[test]
     fn histories_of_groups_hold() {
         let report = report();

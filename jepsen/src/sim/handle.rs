@@ -1,4 +1,4 @@
-//! What each event does, and what a node's parts want of its glue after each step.
+//! Dispatches the events, and serves the requests of a node's components after each step.
 
 use ottla::broker::lifecycle;
 use ottla::controller::machine::Applied;
@@ -60,7 +60,8 @@ impl World<'_> {
                         .as_ref()
                         .is_some_and(|group| group.number == number)
                 {
-                    // Nobody is told: it may be done later, or never. Should it still lead, another barrier shows it.
+                    // No caller gets an answer, because the proposal may be committed later or
+                    // never. If this node still leads, another barrier will confirm that.
                     controller.in_flight = None;
                     controller.is_active = false;
                 }
@@ -136,7 +137,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// A command arrives where somebody takes the controller for.
+    /// Handles a command at the node that its sender believes to be the controller.
     pub(super) fn take_call(&mut self, node: usize, asked: Asked) {
         let now = self.mono();
         let by = asked.by;
@@ -169,7 +170,7 @@ impl World<'_> {
         }
     }
 
-    /// What a node's parts want of its glue.
+    /// Serves the requests that a node's components have queued, as the real node's tasks would.
     pub(super) fn tidy(&mut self, node: usize) {
         let delay = self.rng.below(self.plan.shape.disk_delay) + 1 + self.nodes[node].disk_slowness;
         let now = self.mono();

@@ -10,7 +10,8 @@ use super::check::{Violation, broken};
 use super::count::Counts;
 use super::mark::Mark;
 
-/// What the leaders have acknowledged alone, and which of them were replaced while they ran.
+/// The writes that leaders acknowledged with `acks=1`, and the leaders that were replaced while
+/// they still ran.
 #[derive(Debug, Default)]
 pub(super) struct Handovers {
     /// Where the last such batch of each leader epoch ends.
@@ -25,7 +26,8 @@ impl Handovers {
         *known = end.max(*known);
     }
 
-    /// `fenced` has the brokers that the entry has fenced, even if it has let them in again.
+    /// Notes whether a change of leader was planned. `fenced` has the brokers that the entry
+    /// fenced, even if it also readmitted them.
     pub(super) fn note_change(
         &mut self,
         [before, after]: [&MetadataImage; 2],

@@ -1,4 +1,4 @@
-//! The committed history of one partition, and who must have it.
+//! The committed history of one partition, and the checks that replicas have it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -20,13 +20,14 @@ pub(super) struct History {
     pub(super) acked: BTreeMap<u64, Batch>,
     /// The latest leader epoch that has begun.
     pub(super) latest: Option<LeaderEpoch>,
-    /// Whatever was ever in any of the logs, by leader epoch and base offset: the batch, and the one before it.
+    /// Every batch that was ever in any replica's log, by leader epoch and base offset, with the
+    /// batch before it.
     pub(super) places: BTreeMap<(i32, u64), (Batch, Option<Batch>)>,
-    /// The checksums of batches whose producers were told that they are not written.
+    /// The checksums of the batches that were refused as not written.
     pub(super) refused: BTreeSet<u32>,
-    /// The epochs of uncleanly elected leaders: what earlier leaders said counts no more.
+    /// The epochs of uncleanly elected leaders. Each one voids the guarantees of earlier leaders.
     pub(super) unclean: BTreeSet<LeaderEpoch>,
-    /// The last of them that a leader's log has been compared after.
+    /// The last of those epochs after which the history has been reconciled with a leader's log.
     pub(super) settled: Option<LeaderEpoch>,
     /// Offsets that were committed while their leader could not read them, so that their batches are not known.
     pub(super) unread: Vec<Range<u64>>,
@@ -38,8 +39,9 @@ pub(super) fn refused_and_appended(at: (usize, ReplicaKey), batch: &Batch) -> Vi
 }
 
 impl History {
-    /// Log matching, of what is new in a log since it ended at `known`: a leader epoch and an offset name one batch, and the
-    /// batch before it is the same in every log.
+    /// Checks log matching for the batches that a log has gained since it ended at `known`. A
+    /// leader epoch and an offset identify one batch, and the batch before it is the same in every
+    /// log.
     pub(super) fn match_logs(
         &mut self,
         (node, key): (usize, ReplicaKey),
@@ -82,7 +84,8 @@ impl History {
         place.is_some_and(|(there, _)| there == batch)
     }
 
-    /// A leader begins: it has all that was committed, unless it was elected uncleanly. Of a damaged one only the length is checked.
+    /// Checks a new leader, which must have all committed records unless it was elected uncleanly.
+    /// For a damaged leader, only the log's length is checked.
     pub(super) fn begin_epoch(
         &mut self,
         (node, key): (usize, ReplicaKey),
@@ -94,7 +97,8 @@ impl History {
             self.settled = unclean;
             let start = raw(log.log_start());
             let own = batches(log, 0, u64::MAX).map_err(|error| broken("S4", node, key, &error))?;
-            // Its first batch may reach below its start, over what others have committed there.
+            // Its first batch may begin below its log start, and overlap batches that others
+            // committed there.
             let start = own.first().map_or(start, |first| first.base.min(start));
             let own: BTreeMap<u64, Batch> =
                 own.into_iter().map(|batch| (batch.base, batch)).collect();
@@ -138,7 +142,7 @@ impl History {
         self.check_range(at, rule, log, (0, end))
     }
 
-    /// Whether a log has what was committed of these offsets, as far as it reaches back.
+    /// Checks that a log has the committed batches in this range, from its log start on.
     pub(super) fn check_range(
         &self,
         (node, key): (usize, ReplicaKey),

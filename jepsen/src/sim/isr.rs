@@ -1,4 +1,4 @@
-//! What leaders want changed in their in-sync sets, on its way to the controller and back.
+//! Sends the leaders' ISR proposals to the controller, and returns its answers to them.
 
 use ottla::broker::alter_partition;
 use ottla::broker::controller_service::{altering, partition_data};
@@ -25,7 +25,8 @@ impl World<'_> {
         if process.isr_call.is_some() {
             return;
         }
-        // What the metadata have decided the replicas hear of from there.
+        // Drop the proposals that the metadata have already resolved. The replicas learn the result
+        // from the metadata.
         let image = process.publisher.image();
         let (standing, over): (Vec<_>, Vec<_>) = std::mem::take(&mut process.isr_waiting)
             .into_iter()

@@ -1,7 +1,9 @@
-//! A leader's side of fetching: the node's own sessions say which partitions a fetch looks at, and when it is woken.
+//! A leader's side of fetching. The node's real sessions decide which partitions a fetch reads, and
+//! when it is woken.
 //!
-//! The rule "wake-up" compares that with a look at every partition: an answer leaves out none that has something to send, and a fetch
-//! that has something to send does not sleep until its deadline.
+//! The rule "wake-up" compares that with a scan of all partitions: an answer must omit no partition
+//! that has something to send, and a fetch that has something to send must not sleep until its
+//! deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,10 +34,11 @@ use super::world::{Event, World};
 pub(super) const FETCH_WAIT: u64 = 50;
 /// How long a fetch that was woken may wait for its thread.
 const WAKE_DELAY_MAX: u64 = 25;
-/// A history is too short for a session to be evicted by its age. With few slots, one fetch in so many loses its session instead.
+/// A history is too short for a session to be evicted by its age. With few slots, one in this many
+/// fetches loses its session instead.
 const FETCHES_PER_EVICTION: u64 = 97;
 
-/// What a process keeps for the followers that fetch from it.
+/// A process's state for the followers that fetch from it.
 #[derive(Debug)]
 pub(super) struct Leading {
     sessions: SessionCache,
@@ -45,7 +48,8 @@ pub(super) struct Leading {
     streams: BTreeMap<i32, Streams>,
 }
 
-/// For the checks: where the partitions of a session with grants stand, as its requests and responses show.
+/// For the checks: the positions of the partitions in a session with grants, according to its
+/// requests and responses.
 #[derive(Debug)]
 struct Streams {
     asked: BTreeMap<ReplicaKey, Position>,
@@ -108,7 +112,7 @@ struct Served {
     is_incremental: bool,
     targets: Vec<(Place, Target)>,
     alarm: Arc<Alarm>,
-    /// Whether it was woken and has not looked yet.
+    /// Whether it was woken and has not read again yet.
     is_woken: bool,
     has_turn: bool,
 }
@@ -148,7 +152,8 @@ impl Served {
         self.targets.iter().map(read).collect()
     }
 
-    /// Reads the session's partitions that lead here, whether they rest or not, except for those in `skipped`.
+    /// Reads the session's partitions that this node leads, even the resting ones, except for those
+    /// in `skipped`.
     fn read_all(
         &self,
         process: &Process,
@@ -262,7 +267,7 @@ impl World<'_> {
         }
     }
 
-    /// A parked fetch looks again, because it was woken or because its wait `is_over`.
+    /// Reads again for a parked fetch, because it was woken or because its wait `is_over`.
     pub(super) fn reread(
         &mut self,
         node: usize,
@@ -277,7 +282,8 @@ impl World<'_> {
         };
         if !std::mem::take(&mut served.is_woken) && served.has_turn {
             let all = served.read_all(process, &BTreeSet::new());
-            // A read that has just failed, or found damage, is no change of the partition.
+            // Only records count here. A read that has just failed or found damage does not mean
+            // that the partition changed.
             if let Some((key, _)) = all.iter().find(|(_, read)| bytes_of(read) > 0) {
                 let text = "a fetch slept until its deadline although there were records";
                 return Err(broken("wake-up", node, *key, text));

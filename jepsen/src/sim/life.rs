@@ -1,4 +1,4 @@
-//! A broker's life: its calls to the controller, and its clock.
+//! A broker's lifecycle: its calls to the controller, and its periodic tick.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ impl World<'_> {
         let settings = self.settings.clone();
         let balances = self.plan.shape.probes;
         if let Some(process) = self.process(node) {
-            // Every lag_max / 2, about.
+            // About once every `lag_max / 2`.
             if chance == 0 {
                 for chore in [Chore::CheckIsr, Chore::Retain] {
                     for replica in process.replicas.take_due(chore) {
@@ -59,13 +59,14 @@ impl World<'_> {
         self.recover_partitions(node);
         self.tell_homes(node);
         self.lead_on(node);
-        // A log that the leader of the quorum has, and this node has not heard of.
+        // Catch up on entries that the quorum's leader has and this node has not received.
         if self.rng.chance(30) {
             self.schedule_on(node, 1, Event::Follow);
         }
     }
 
-    /// Tells the controller where replicas lie, time and again until the metadata show it.
+    /// Reports the replicas' directories to the controller, repeatedly until the metadata show
+    /// them.
     pub(super) fn tell_homes(&mut self, node: usize) {
         let Some(process) = self.process(node) else {
             return;
@@ -93,7 +94,8 @@ impl World<'_> {
         });
     }
 
-    /// A leader that was in doubt leads on, once a majority says so and it has applied all there is.
+    /// Reactivates a controller whose leadership was in doubt, once it has a majority and has
+    /// applied the whole log.
     pub(super) fn lead_on(&mut self, node: usize) {
         let all = self.quorum.len();
         if !self.leads_quorum(node) || !self.has_majority(node) || self.quorum.pending.is_some() {

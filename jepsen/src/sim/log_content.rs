@@ -1,9 +1,10 @@
-//! What a log holds, batch by batch.
+//! Reads the contents of a log, batch by batch.
 
 use ottla_storage::batch::{BatchHeader, BatchView};
 use ottla_storage::{LeaderEpoch, LogView, Offset, ReadLimits};
 
-/// One batch of a log. Two batches are the same if all of this is: the CRC covers the records, not the offsets.
+/// One batch of a log. All fields must be compared, because the CRC covers the records but not the
+/// offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Batch {
     pub(super) base: u64,
@@ -23,7 +24,7 @@ pub(super) fn offset(raw: u64) -> Offset {
         .unwrap_or(Offset::MAX)
 }
 
-/// The checksum of a batch; none: 0.
+/// The checksum of a batch, or 0 if the bytes are not a batch.
 pub(super) fn crc_of(batch: &[u8]) -> u32 {
     let first = parse(batch)
         .ok()
@@ -38,14 +39,14 @@ pub(super) fn batches(log: &LogView, from: u64, upper_bound: u64) -> Result<Vec<
     Ok(found)
 }
 
-/// All that a log holds.
+/// All bytes of a log.
 pub(super) fn bytes(log: &LogView) -> Result<Vec<u8>, String> {
     let mut all = Vec::new();
     read(log, 0, u64::MAX, |bytes, _| all.extend(bytes))?;
     Ok(all)
 }
 
-/// Reads part after part; `take` gets the bytes and the batches in them.
+/// Reads a log in pieces. `take` gets each piece's bytes and the batches in them.
 fn read(
     log: &LogView,
     from: u64,
@@ -66,7 +67,7 @@ fn read(
         let bytes = range.read_to_vec().map_err(|error| error.to_string())?;
         let read = parse(&bytes)?;
         let Some(last) = read.last() else {
-            // The bound lies within a batch: that one is not wholly visible.
+            // The bound lies within a batch, so that batch is not completely visible.
             break;
         };
         at = last.last + 1;

@@ -1,4 +1,4 @@
-//! Processes start and end, and disks keep or lose what they had.
+//! Starts and ends the nodes' processes, and decides what their disks keep.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -16,14 +16,15 @@ pub(super) enum Ending {
     Killed,
     /// What was not synced is gone.
     PowerCut,
-    /// It went in order.
+    /// It stopped cleanly.
     Clean,
 }
 
 impl World<'_> {
     pub(super) fn boot(&mut self, node: usize) -> Result<(), Violation> {
         let has = self.nodes.get(node).map_or(0, |node| node.log_index);
-        // What a process applies first is what its own log has, and not all of that at once.
+        // A new process starts from the entries in its own log, and may apply the last few of them
+        // later.
         let back = usize::try_from(self.rng.below(4)).unwrap_or(0);
         let machine = self.quorum.restored(has.saturating_sub(back))?;
         let (clock, config) = (self.clock.clone(), self.config_of(node).clone());
@@ -67,8 +68,8 @@ impl World<'_> {
         if machine.process.is_none() {
             return;
         }
-        // The power may have gone in the middle of a call, also of those of a stop; nor does anybody know what a disk has
-        // that failed to sync.
+        // The power may have failed in the middle of a call, even during a clean stop. The contents
+        // of a disk that failed to sync are unknown too.
         let ending = if machine.has_failed() {
             Ending::PowerCut
         } else {
@@ -102,7 +103,7 @@ impl World<'_> {
         }
     }
 
-    /// Whether one more node may lose what only its page cache has, without a record being lost.
+    /// Whether one more node can lose its unsynced data without any record being lost.
     pub(super) fn may_degrade(&self, node: usize, is_disk_lost: bool) -> bool {
         if self.injured().count() > 1 {
             return false;
@@ -117,7 +118,7 @@ impl World<'_> {
         all.len() < usize::try_from(self.plan.shape.min_insync).unwrap_or(1)
     }
 
-    /// A node whose only directory has failed ends.
+    /// Ends the process of a node whose only directory has failed, and schedules its restart.
     pub(super) fn note_failure(&mut self, node: usize) {
         if self.nodes.get(node).is_some_and(Node::has_failed) {
             self.end(node, Ending::PowerCut);
@@ -126,7 +127,7 @@ impl World<'_> {
         }
     }
 
-    /// The stop that a process waited for.
+    /// Performs the clean stop that a process has been waiting for.
     pub(super) fn stop_in_order(&mut self, node: usize) {
         if let Some(machine) = self.nodes.get(node) {
             self.oracle.leave(machine, node, true);
@@ -151,7 +152,7 @@ impl World<'_> {
         self.end(node, Ending::Clean);
     }
 
-    /// While a node is down its index files vanish: they are caches (S8).
+    /// Deletes a node's index files while it is down. They are only caches (S8).
     pub(super) fn lose_indexes(&mut self, node: usize) {
         if self.process(node).is_some() {
             self.end(node, Ending::Killed);

@@ -1,4 +1,4 @@
-//! How replicas and their logs were last seen.
+//! The last observed state of replicas and their logs.
 
 use ottla_storage::LeaderEpoch;
 
@@ -21,12 +21,12 @@ pub(super) struct Mark {
     pub(super) log_end: u64,
 }
 
-/// What a log held when its process ended.
+/// The contents of a log when its process ended.
 #[derive(Debug)]
 pub(super) struct Left {
     pub(super) batches: Vec<Batch>,
     pub(super) start: u64,
-    /// Below this all was on stable storage.
+    /// All records below this offset were on stable storage.
     pub(super) synced: u64,
     /// The page cache was kept.
     pub(super) is_whole: bool,

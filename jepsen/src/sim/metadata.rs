@@ -5,7 +5,8 @@ use super::quorum;
 use super::world::{Event, World};
 
 impl World<'_> {
-    /// The node's copy of the quorum's log comes further, if it hears of its leader.
+    /// Advances the node's copy of the quorum's log, if the node can reach the leader, and applies
+    /// some entries.
     pub(super) fn follow(&mut self, node: usize) -> Result<(), Violation> {
         let is_reached = self.quorum.leader.is_some_and(|leader| {
             leader == node

@@ -1,4 +1,4 @@
-//! What goes from node to node, and what the links do to it.
+//! The messages between nodes, and how the links lose, delay or duplicate them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,8 @@ pub(super) struct Message {
 pub(super) enum Body {
     /// A broker asks the controller.
     Ask(Asked),
-    /// The controller answers the process `boot`; `None`: another node is the controller.
+    /// The controller's answer to the process `boot`. The outcome is `None` if another node is the
+    /// controller.
     Answer {
         boot: u64,
         call: u64,
@@ -51,7 +52,7 @@ pub(super) enum Body {
 /// The links.
 #[derive(Debug, Default)]
 pub(super) struct Links {
-    /// From, to.
+    /// The cut links, as (sender, receiver).
     cut: BTreeSet<(usize, usize)>,
     /// The node, the port, and whether incoming or outgoing calls fail.
     closed: BTreeSet<(usize, Port, bool)>,
@@ -59,7 +60,7 @@ pub(super) struct Links {
     fetch_arrivals: BTreeMap<i32, u64>,
 }
 
-/// What becomes of a message: when it arrives, perhaps twice, perhaps never.
+/// The arrival times of a message. It may arrive once, twice or never.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Fate {
     pub(super) arrivals: Vec<u64>,

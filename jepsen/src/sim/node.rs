@@ -82,7 +82,8 @@ impl Clock for NodeClock {
     }
 }
 
-/// Reports that are sent at a time. One that is never taken holds the others up for good.
+/// The number of reports that are sent at a time. With only one, a report that is never accepted
+/// blocks all the others.
 const REPORTS_AT_ONCE: usize = 1;
 
 /// One machine.
@@ -92,26 +93,28 @@ pub(super) struct Node {
     directory: DirectoryId,
     /// A second directory, which holds no logs.
     spare: Option<DirectoryId>,
-    /// Power cuts that the disk had seen when the process was started.
+    /// The disk's count of power cuts when the process was started.
     power_cuts: u64,
-    /// Counts processes and the ends of processes: what was meant for another one is dropped.
+    /// Increases whenever a process starts or ends, so that events for an earlier process are
+    /// dropped.
     pub(super) boot: u64,
     pub(super) process: Option<Process>,
     pub(super) is_paused: bool,
-    /// How far its copy of the quorum's log reaches: that is synced before it is acknowledged.
+    /// The length of its copy of the quorum's log. Entries are synced before they are acknowledged.
     pub(super) log_index: usize,
     /// How much slower than others it follows the metadata, in milliseconds.
     pub(super) slowness: u64,
-    /// Milliseconds that its disk takes longer.
+    /// The extra latency of its disk, in milliseconds.
     pub(super) disk_slowness: u64,
     days_ahead: Arc<AtomicI64>,
-    /// Damage to its files that it has not got over yet.
+    /// The damage to its files that it has not repaired yet.
     pub(super) injuries: Vec<Injury>,
     /// A snapshot of its disk, and how far its copy of the quorum's log reached then.
     pub(super) backup: Option<(SimDisk, usize)>,
 }
 
-/// A running process: the node's own parts, and the model's share of its glue.
+/// A running process: the node's real components, and the simulator's model of the tasks that
+/// connect them.
 pub(super) struct Process {
     pub(super) publisher: Publisher,
     pub(super) machine: MetadataMachine,
@@ -129,11 +132,11 @@ pub(super) struct Process {
     /// The data plane runs: its replicas follow the metadata.
     pub(super) is_serving: bool,
     pub(super) throttle: Throttle,
-    /// The call to the controller that is out, by number.
+    /// The number of the call to the controller that is in flight.
     pub(super) call: Option<u64>,
     pub(super) isr_waiting: BTreeMap<ReplicaKey, IsrProposal>,
     pub(super) isr_call: Option<(u64, Vec<IsrProposal>)>,
-    /// Where replicas lie of which the metadata say something else.
+    /// The replicas whose actual directory differs from the one in the metadata.
     pub(super) reports: Reports,
     pub(super) following: Following,
     pub(super) leading: Leading,
@@ -174,7 +177,7 @@ impl Node {
         !self.injuries.is_empty()
     }
 
-    /// Another disk: empty, with another identity.
+    /// Replaces the disk with an empty one that has new directory ids.
     pub(super) fn replace_disk(&mut self, rng: &mut Rng) {
         self.disk = SimDisk::new();
         self.backup = None;
@@ -183,7 +186,8 @@ impl Node {
         self.spare = self.spare.map(|_| directory(rng));
     }
 
-    /// A process starts on the disk. Its metadata begin with what the quorum's log gave it before.
+    /// Starts a process on the disk. Its metadata start from the entries that its copy of the
+    /// quorum's log already has.
     pub(super) fn start(
         &mut self,
         clock: &Arc<SimClock>,
@@ -205,7 +209,8 @@ impl Node {
             tuning: Tuning {
                 threads: 0,
                 ballast_bytes: 0,
-                // Some processes have to close the files of idle logs, and some take their few logs for many.
+                // Some processes have to close the files of idle logs, and some treat their few
+                // logs as a crowded directory.
                 open_files: if rng.chance(25) { 6 } else { 1000 },
                 crowded_from: if rng.chance(25) { 0 } else { 1000 },
                 // A history then fills several files.
@@ -283,7 +288,8 @@ impl Node {
         Ok(())
     }
 
-    /// Whether the process can't go on: its only directory is lost, or the power went in the middle of a call.
+    /// Whether the process cannot continue, because its only directory is lost or the power failed
+    /// in the middle of a call.
     pub(super) fn has_failed(&self) -> bool {
         let process = self.process.as_ref();
         process.is_some_and(|process| self.is_dark() || process.directory.failure().is_some())
@@ -294,7 +300,7 @@ impl Node {
         self.disk.counts().crashes > self.power_cuts
     }
 
-    /// The process ends at once. What its disk has is for the caller to say.
+    /// Ends the process at once. The caller decides what its disk keeps.
     pub(super) fn end(&mut self) {
         self.boot += 1;
         self.is_paused = false;
@@ -303,7 +309,8 @@ impl Node {
 }
 
 impl Drop for Process {
-    /// Replicas and their directories know each other: without this none of them would ever be freed.
+    /// Breaks the reference cycle between replicas and their directories, which would otherwise
+    /// never be freed.
     fn drop(&mut self) {
         self.replicas.forget();
     }
@@ -318,7 +325,7 @@ impl Process {
         }
     }
 
-    /// The data plane begins, once the node's own metadata show its registration.
+    /// Starts the data plane once the node's own metadata show its registration.
     pub(super) fn serve_if_registered(&mut self, config: &NodeConfig) -> bool {
         let image = self.publisher.image();
         let known = image.brokers().find(self.registration.broker);
@@ -328,12 +335,12 @@ impl Process {
         }
         self.is_serving = true;
         apply::set_strays_aside(self.here(config), &image);
-        // Without threads there are none to lack.
+        // This fails only if a thread cannot be started, and the simulator uses none.
         let _ = self.replicas.recover();
         true
     }
 
-    /// The replicas follow the latest image.
+    /// Applies the latest image to the replicas.
     pub(super) fn follow_image(&mut self, config: &NodeConfig) {
         let image = self.publisher.image();
         if self.seen.version() == ImageVersion::default() {
@@ -344,19 +351,20 @@ impl Process {
         self.seen = image;
     }
 
-    /// The image that its replicas work by, as its heartbeats say.
+    /// The version of the image that its replicas follow, which its heartbeats report.
     pub(super) fn applied(&self) -> ImageVersion {
         self.seen.version()
     }
 
-    /// Works for the partitions that were left over.
+    /// Runs the replicas that have queued work.
     pub(super) fn work(&self) {
         while let Ok(replica) = self.work.try_recv() {
             replica.work_for(16);
         }
     }
 
-    /// Where replicas lie that the metadata have elsewhere, for the controller.
+    /// The directories to report to the controller, for the replicas that the metadata place
+    /// elsewhere.
     pub(super) fn homes_to_tell(&mut self) -> Vec<(ReplicaKey, DirectoryId)> {
         for key in self.replicas.in_doubt().take() {
             if let Some(home) = self.replicas.lies_in(key) {

@@ -1,5 +1,8 @@
-//! What a history is made of: the cluster's shape, and the faults and client operations with their times. Drawn from a
-//! seed; every seed draws its own probabilities (swarm testing), so that some histories are rich in what others lack.
+//! The plan of a history: the cluster's shape, and the faults and client operations with their
+//! times.
+//!
+//! A plan is drawn from a seed. Every seed draws its own probabilities (swarm testing), so that
+//! some histories are rich in events that others lack.
 
 use super::policy::{Policy, Work};
 use crate::rng::Rng;
@@ -21,36 +24,40 @@ pub(super) struct Plan {
 pub(super) struct Shape {
     pub(super) nodes: usize,
     pub(super) partitions: i32,
-    /// How many of them, the last ones, are seldom written to.
+    /// The number of partitions, the last ones, that are seldom written to.
     idle_count: i32,
     /// How many fetch sessions a node keeps, and the bytes of records in a response.
     pub(super) session_slots: &'static str,
     pub(super) response_bytes: u64,
-    /// The largest window of fetches, and a node that knows no windows, as in an older release.
+    /// The largest window of fetches, and a node that does not support windows, as in an older
+    /// release.
     pub(super) fetch_count_max: u64,
     pub(super) without_grants: Option<usize>,
     pub(super) replicas: usize,
     pub(super) min_insync: u32,
-    /// What is acknowledged is on stable storage.
+    /// Whether acknowledged records are on stable storage.
     pub(super) flush_on_ack: bool,
-    /// The topic lets replicas lead that may lack records.
+    /// Whether the topic allows the election of replicas that may lack records.
     pub(super) is_unclean_allowed: bool,
-    /// In percent.
+    /// The percentages of messages that are lost, duplicated and delayed.
     pub(super) lost: u64,
     pub(super) duplicated: u64,
     pub(super) delayed: u64,
-    /// Milliseconds, at most; for a message that is held up, and for others.
+    /// The maximum delays in milliseconds. `delay_long` is for a message that is held up, and
+    /// `delay` for other messages.
     pub(super) delay_long: u64,
     pub(super) delay: u64,
     pub(super) disk_delay: u64,
     pub(super) apply_delay: u64,
-    /// Whether a dead process is found out by its closed connection.
+    /// Whether the controller detects a dead process by its closed connection.
     pub(super) probes: bool,
-    /// Each node has a second data directory, without logs: where a replica lies has to be told.
+    /// Whether each node has a second data directory, without logs, so that it has to report each
+    /// replica's directory.
     pub(super) has_spare_directories: bool,
     /// There is a compacted topic.
     pub(super) has_table: bool,
-    /// Bytes a second that a node fetches for replicas that are not in sync, until all is healed.
+    /// The bytes per second that a node fetches for out-of-sync replicas, until all faults are
+    /// healed.
     pub(super) throttle: Option<u64>,
     /// Files are damaged, and nodes scrub and repair their logs.
     pub(super) has_damage: bool,
@@ -59,7 +66,7 @@ pub(super) struct Shape {
     pub(super) misconfigured: Option<usize>,
 }
 
-/// One thing that happens from outside.
+/// One external event.
 #[derive(Clone, Debug)]
 pub(super) struct Planned {
     /// Milliseconds since the cluster was whole.
@@ -67,7 +74,7 @@ pub(super) struct Planned {
     pub(super) act: Act,
 }
 
-/// What can happen from outside. Nodes are positions.
+/// The kinds of external events. Nodes are given by their indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Act {
     Produce {
@@ -85,9 +92,9 @@ pub(super) enum Act {
         is_by_producer: bool,
     },
     Clean(usize),
-    /// Deletes the topic that comes and goes, or creates it.
+    /// Deletes the short-lived topic, or creates it if it does not exist.
     ToggleTopic,
-    /// Has a partition move to other nodes, or to more or fewer of them.
+    /// Moves a partition to other nodes, or to more or fewer of them.
     Move {
         partition: i32,
     },
@@ -96,7 +103,7 @@ pub(super) enum Act {
     },
     Kill(usize),
     PowerCut(usize),
-    /// A power cut in the middle of a disk's work, so many changes from now.
+    /// A power cut in the middle of a disk's work, after the given number of changes.
     PowerCutSoon(usize, u64),
     Wipe(usize),
     FailSync(usize),
@@ -120,7 +127,7 @@ pub(super) enum Act {
     Scrub(usize),
     /// Takes a snapshot of a node's disk.
     BackUp(usize),
-    /// Ends a node and gives it its snapshot back.
+    /// Kills a node and restores its disk from its snapshot.
     Restore(usize),
     /// A mirror or tiered storage works on this partition.
     Work(i32, Work),
@@ -199,7 +206,7 @@ impl Plan {
             at += rng.below(weights.gap);
             let act = weights.act(&mut rng, &shape);
             planned.push(Planned { at, act });
-            // A fault that ends is another fault than one that stays.
+            // A fault that ends tests different behaviour from one that lasts.
             if let Some(undo) = undo(act).filter(|_| rng.chance(70)) {
                 planned.push(Planned {
                     at: at + 5 + rng.below(600),
@@ -339,7 +346,8 @@ impl Weights {
     }
 
     fn act(&self, rng: &mut Rng, shape: &Shape) -> Act {
-        // One more than the topic has: that of the topic that comes and goes.
+        // One more than the main topic has. The extra index stands for the short-lived topic's
+        // partition.
         let partitions = u64::from(shape.partitions.unsigned_abs()) + 1;
         let partition = i32::try_from(rng.below(partitions)).unwrap_or(0);
         // Idle partitions move as often as the others, but most of their records go elsewhere.

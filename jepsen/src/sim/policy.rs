@@ -26,7 +26,7 @@ use crate::rng::Rng;
 
 const MIRROR: &str = "m";
 
-/// Who writes the main topic, and who moves the start of its logs.
+/// Determines who writes the main topic, and who moves the start of its logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Policy {
     Plain,
@@ -58,7 +58,7 @@ impl Plan {
             _ => return self,
         };
         self.shape.policy = policy;
-        // Only an unclean election makes a leader of a log that misses the remote log.
+        // Only an unclean election can elect a leader whose log does not connect to the remote log.
         self.shape.is_unclean_allowed |= policy == Policy::Tiered && rng.chance(50);
         if policy == Policy::Reversed {
             // The two clusters must keep the records that they share.
@@ -149,7 +149,8 @@ impl World<'_> {
         }));
     }
 
-    /// Reverses a topic that clients have written, or takes a mirrored one a step towards its promotion.
+    /// Reverses a topic that clients have written, or moves a mirrored topic one phase closer to
+    /// its promotion.
     pub(super) fn next_phase(&mut self) {
         let (image, Some(topic)) = (self.quorum.image(), self.topic) else {
             return;
@@ -280,7 +281,7 @@ impl World<'_> {
         })
     }
 
-    /// The source takes a batch or deletes records, whether or not the mirror keeps up.
+    /// Appends a batch to the source or deletes records there, whether or not the mirror keeps up.
     fn change_source(&mut self, key: ReplicaKey, work: Work) {
         let number = self.number();
         let Some(source) = self.oracle.policy.sources.get_mut(&key) else {

@@ -41,7 +41,7 @@ impl Source {
             .map_or(self.shared_end, |(batch, _)| batch.last + 1)
     }
 
-    /// Whether a log still has records that a reversal has given up.
+    /// Whether a log still has records that a reversal has discarded.
     pub(super) fn is_forked_from(&self, log: &LogView) -> bool {
         raw(log.log_end()) > self.shared_end
             && log.last_epoch().is_some_and(|it| it.get() < SOURCE_EPOCH)
@@ -53,7 +53,8 @@ impl Source {
 }
 
 impl Outside {
-    /// Checks a replica whose bounds or role have changed. Of a log that is not readable, only the offsets and epochs count.
+    /// Checks a replica whose bounds or role have changed. If its log is not readable, only the
+    /// offsets and epochs are checked.
     pub(super) fn check(
         &self,
         scene: &Scene<'_>,
@@ -125,7 +126,7 @@ impl Outside {
 }
 
 impl Oracle {
-    /// Learns what an entry of the metadata has done to a topic's mirror or remote logs.
+    /// Records and checks how a metadata entry has changed a topic's mirror or remote logs.
     pub(super) fn follow_policy(
         &mut self,
         (before, after): (&MetadataImage, &MetadataImage),

@@ -1,8 +1,11 @@
 //! The model of the metadata quorum: one linear log that the nodes follow, each at its own pace.
 //!
-//! - An entry is in the log once, for good, and only a leader that reached a majority put it there (Q1, Q2).
-//! - A proposal whose leader is deposed before it is committed is committed by the next leader or never: nobody can tell.
-//! - Beside the log runs a machine that applies every entry at once: what every node's image is compared with (M1).
+//! - An entry is in the log exactly once and permanently, and only a leader that reached a majority
+//!   can add one (Q1, Q2).
+//! - If a leader is deposed before its proposal is committed, the next leader may or may not commit
+//!   it. No node can tell which.
+//! - A reference state machine applies every entry at once. Every node's image is compared with its
+//!   image (M1).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +20,7 @@ use super::check::Violation;
 /// Entries between two snapshots.
 const SNAPSHOT_EVERY: usize = 7;
 
-/// An entry that its leader has asked for.
+/// An entry that a leader has proposed.
 #[derive(Clone, Debug)]
 pub(super) struct Proposal {
     pub(super) number: u64,
@@ -26,27 +29,29 @@ pub(super) struct Proposal {
     pub(super) bytes: Vec<u8>,
 }
 
-/// The log, its leader, and the image that the log makes.
+/// The log, its leader, and the image that results from the log.
 pub(super) struct Quorum {
     entries: Vec<Vec<u8>>,
     snapshots: BTreeMap<usize, Vec<u8>>,
     pub(super) term: u64,
     pub(super) leader: Option<usize>,
-    /// The process that was elected: another one on the same machine leads nothing.
+    /// The boot of the process that was elected. A later process on the same machine is not the
+    /// leader.
     pub(super) leader_boot: u64,
     pub(super) pending: Option<Proposal>,
     /// Since when the leader has had no majority.
     pub(super) alone_since: Option<u64>,
     machine: MetadataMachine,
     publisher: Publisher,
-    /// The image's version and digest after each entry, from none on.
+    /// The image's version and digest after each number of entries, starting with zero.
     digests: Vec<(ImageVersion, u64)>,
 }
 
 /// A state machine and where it publishes.
 pub(super) fn machine() -> (MetadataMachine, Publisher) {
     let publisher = Publisher::default();
-    // A machine that can't go on keeps its image, and the comparison with the log's shows it.
+    // A state machine that fails keeps its old image, which the comparison with the reference image
+    // detects.
     let on_fatal = Box::new(|_: &MachineError| ());
     (MetadataMachine::new(publisher.clone(), on_fatal), publisher)
 }
@@ -74,12 +79,12 @@ impl Quorum {
         self.entries.len()
     }
 
-    /// What the whole log makes.
+    /// The image that results from the whole log.
     pub(super) fn image(&self) -> Arc<MetadataImage> {
         self.publisher.image()
     }
 
-    /// Adds an entry: the image before and after it, and what it came to.
+    /// Adds an entry. Returns the images before and after it, and the result of applying it.
     pub(super) fn commit(
         &mut self,
         bytes: Vec<u8>,
@@ -96,7 +101,8 @@ impl Quorum {
         (before, after, Applied::decode(&answer))
     }
 
-    /// Brings a machine from `from` to `to` entries; what the last one came to.
+    /// Advances a state machine from `from` to `to` entries, and returns the result of the last
+    /// one.
     pub(super) fn apply(
         &self,
         machine: &mut MetadataMachine,
@@ -116,7 +122,8 @@ impl Quorum {
         Some((*count, bytes))
     }
 
-    /// A machine as a process has it that starts with `count` entries on its disk: from a snapshot and the rest of the log.
+    /// The state machine of a process that starts with `count` entries on its disk, built from a
+    /// snapshot and the rest of the log.
     pub(super) fn restored(
         &self,
         count: usize,
@@ -132,7 +139,8 @@ impl Quorum {
         Ok((machine, publisher, count))
     }
 
-    /// M1, Q1: the image of a node that has applied `count` entries is the one that these made.
+    /// M1, Q1: a node that has applied `count` entries has the same image as the reference had
+    /// then.
     pub(super) fn check(&self, image: &MetadataImage, count: usize) -> Result<(), Violation> {
         if self.digests.get(count) == Some(&(image.version(), image.digest())) {
             return Ok(());
@@ -165,7 +173,7 @@ impl Quorum {
     }
 }
 
-/// Puts a snapshot in a machine's place.
+/// Restores a state machine from a snapshot.
 pub(super) fn restore(
     machine: &mut MetadataMachine,
     covers: usize,

@@ -138,7 +138,8 @@ impl World<'_> {
         }
     }
 
-    /// Flips a bit on a cluster at rest, for a history in which no planned damage could be done safely.
+    /// Flips a bit in a cluster at rest, for a history in which no planned damage could be done
+    /// safely.
     pub(super) fn damage_at_rest(&mut self) {
         (self.degraded, self.wiped, self.armed) = Default::default();
         for node in 0..self.nodes.len() {
@@ -151,7 +152,8 @@ impl World<'_> {
         }
     }
 
-    /// An operator gives up what the leaders still lack. The last check fails if any of it was committed and not deleted.
+    /// Simulates an operator who skips the offsets that the leaders still lack. The final check
+    /// fails if any of those records were committed and not deleted.
     pub(super) fn skip_lost_records(&mut self) {
         for node in 0..self.nodes.len() {
             let damaged = self.process(node).map(|it| it.replicas.damaged());

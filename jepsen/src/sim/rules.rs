@@ -1,4 +1,4 @@
-//! Rules that need nothing of the past but what they are given, and the words for what broke one.
+//! The rules that need no state beyond their arguments, and the formatting of violations.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use super::log_content::{Batch, batches, raw};
 use super::mark::{Left, Mark};
 use crate::decisions::state;
 
-/// R3.
+/// R3: the high watermark does not advance while the ISR is below its minimum size.
 pub(super) fn check_minimum(
     scene: &Scene<'_>,
     (node, key): (usize, ReplicaKey),
@@ -68,7 +68,8 @@ pub(super) fn check_seen(
             }) else {
                 continue;
             };
-            // A leader consents to a handover by leaving itself out, and stays if the handover has lost its reason.
+            // A leader consents to a handover by leaving itself out, but stays in the ISR if the
+            // handover is no longer needed.
             let others = now.isr.iter().filter(|id| **id != change.broker);
             let mut members = others.filter_map(|id| image.brokers().find(*id));
             let unseen = members.find(|member| {
@@ -112,7 +113,7 @@ pub(super) fn check_move(
     ))
 }
 
-/// Counts what became of a move to other brokers.
+/// Counts how a move to other brokers has progressed.
 pub(super) fn count_move(old: &PartitionImage, new: &PartitionImage, counts: &mut Counts) {
     let ids = |partition: &PartitionImage| -> BTreeSet<BrokerId> {
         partition.replicas.iter().copied().collect()
@@ -153,7 +154,8 @@ pub(super) fn is_refilling(
         .is_some_and(|hole| Some(&raw(hole.end)) <= deleted_below.get(&key))
 }
 
-/// Who may lead cleanly if it lives: whoever is in sync, and only where nobody is, the ELR.
+/// The replicas that may be elected cleanly if they are alive: the ISR, or the ELR if the ISR is
+/// empty.
 pub(super) fn eligible(partition: &PartitionImage) -> &[BrokerId] {
     if partition.isr.is_empty() {
         &partition.elr
@@ -162,7 +164,7 @@ pub(super) fn eligible(partition: &PartitionImage) -> &[BrokerId] {
     }
 }
 
-/// A replica's standing in a few words.
+/// Describes a replica's role and offsets in a few words.
 pub(super) fn standing(view: &View) -> String {
     let (part, epoch, high_watermark, log) = match view {
         View::Led(led) => (
@@ -213,14 +215,15 @@ pub(super) fn check_order(
     Ok(())
 }
 
-/// S6: a prefix of what was appended that has all that was synced; all of it if only the process ended.
+/// S6: a recovered log is a prefix of the appended batches that includes all synced ones. It has
+/// every batch if only the process died.
 pub(super) fn check_recovered(
     left: &Left,
     history: Option<&History>,
     log: &LogView,
     (mark, node, key): (Mark, usize, ReplicaKey),
 ) -> Result<(), Violation> {
-    // Where a log starts is written down in time, not at once: it may have moved back.
+    // The log start is persisted with a delay, so it may have moved back.
     let start = raw(log.log_start()).max(left.start);
     let mut now = batches(log, start, u64::MAX).map_err(|error| broken("S4", node, key, &error))?;
     now.retain(|batch| batch.last >= start);
@@ -247,7 +250,8 @@ pub(super) fn check_recovered(
         );
         return Err(broken("S6", node, key, &text));
     }
-    // What a truncation took away may be back after a crash; the fetch that asks by epochs takes it away again.
+    // Truncated batches may reappear after a crash. The follower's next fetch compares epochs and
+    // truncates them again.
     let strange = now.iter().skip(same).find(|batch| {
         left.is_whole
             && batch.epoch != mark.epoch.get()
@@ -275,7 +279,7 @@ pub(super) fn check_recovered_length(
     }
 }
 
-/// M3: who is in sync is a replica and lives; who leads is in sync.
+/// M3: every member of the ISR is a replica and is not fenced, and the leader is in the ISR.
 pub(super) fn check_members(
     image: &MetadataImage,
     index: i32,

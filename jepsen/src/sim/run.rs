@@ -1,4 +1,4 @@
-//! Many histories, and what came of them.
+//! Runs many histories and reports their results.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,20 +10,20 @@ use super::check::Violation;
 use super::shrink::shrink;
 use super::simulated::{Outcome, Simulated};
 
-/// What to run.
+/// The options of a simulation run.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The first seed.
     pub seed: u64,
     /// How many seeds.
     pub seeds: u64,
-    /// Faults and client operations in a history, about.
+    /// The approximate number of faults and client operations in a history.
     pub events: usize,
-    /// Histories at a time.
+    /// The number of histories that run in parallel.
     pub threads: usize,
     /// Runs every seed twice: the histories must be the same.
     pub twice: bool,
-    /// Ends when a history has broken a rule, and looks for no shorter one.
+    /// Stops at the first history that breaks a rule, and does not search for a shorter one.
     pub until_broken: bool,
 }
 
@@ -34,18 +34,18 @@ struct Failure {
     violation: Violation,
     /// The shortest list of events that was found to break it, too.
     shortest: Vec<String>,
-    /// What happened in it.
+    /// The steps of that shortest history.
     story: Vec<String>,
 }
 
-/// What came of all histories.
+/// The results of all histories.
 #[derive(Clone, Debug)]
 pub struct Report {
     seeds: u64,
     acts: Vec<usize>,
     steps: Vec<u64>,
     counts: Counts,
-    /// Of all histories, in the order of their seeds.
+    /// The combined hash of all histories, in the order of their seeds.
     hash: u64,
     failures: Vec<Failure>,
     /// Whether each seed was played twice.
@@ -53,11 +53,11 @@ pub struct Report {
     differing: Vec<u64>,
 }
 
-/// Failures that are cut down and told; more of them tell no more.
+/// The number of failures that are shrunk and reported in detail. More would add no information.
 const FAILURES_MAX: usize = 3;
-/// From so many histories on a kind of event that never happened is a failure.
+/// With at least this many histories, a kind of event that never happened is a failure.
 const COVERAGE_SEEDS: u64 = 1_000;
-/// Failures that are named.
+/// The maximum number of failures that the report lists.
 const TOLD_MAX: usize = 20;
 
 /// Runs histories.
@@ -144,14 +144,15 @@ fn failure<P: Simulated>(
 }
 
 impl Report {
-    /// What happened in each shortest history, for a file.
+    /// The steps of each shortest failing history, to be written to a file.
     pub fn stories(&self) -> impl Iterator<Item = (u64, &[String])> {
         let failures = self.failures.iter();
         let told = failures.filter(|failure| !failure.story.is_empty());
         told.map(|failure| (failure.seed, &*failure.story))
     }
 
-    /// What never happened, where enough histories ran for everything to happen.
+    /// The kinds of events that never happened. Empty unless enough histories ran for every kind to
+    /// be expected.
     fn missing(&self) -> Vec<&'static str> {
         if self.seeds < COVERAGE_SEEDS {
             return Vec::new();

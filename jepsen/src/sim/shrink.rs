@@ -1,13 +1,12 @@
-//! The shortest list of events that was found to fail: parts of it are left out for as long as what is left still breaks
-//! the same rule.
+//! Shrinks a failing plan by removing events for as long as the rest still breaks the same rule.
 
 use super::check::Violation;
 use super::simulated::Simulated;
 
-/// Histories that may be tried.
+/// The maximum number of histories to try.
 const TRIES: usize = 400;
 
-/// Leaves out what is not needed for `violation`, in pieces that get smaller.
+/// Removes the events that `violation` does not need, in ever smaller pieces.
 pub(super) fn shrink<P: Simulated>(plan: &P, violation: &Violation) -> P {
     let mut best = plan.clone();
     let mut piece = best.event_count().div_ceil(2).max(1);

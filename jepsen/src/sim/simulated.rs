@@ -1,11 +1,12 @@
-//! What every simulation has: a plan that is drawn from a seed, and a history that follows from the plan alone.
+//! The interface of every simulation: a plan that is drawn from a seed, and a history that depends
+//! only on that plan.
 
 use super::check::Violation;
 use super::count::{self, Counts};
 use super::plan::{Plan, Planned};
 use super::world::World;
 
-/// What a history was like.
+/// The result of one history.
 #[derive(Clone, Debug)]
 pub(super) struct Outcome {
     pub(super) violation: Option<Violation>,
@@ -14,13 +15,13 @@ pub(super) struct Outcome {
     pub(super) acts: usize,
     pub(super) steps: u64,
     pub(super) hash: u64,
-    /// Empty unless it was asked for.
+    /// The steps of the history. Empty unless the caller asked for them.
     pub(super) story: Vec<String>,
 }
 
 /// A history before it happens.
 pub(super) trait Simulated: Clone {
-    /// What has to have happened in enough histories.
+    /// The kinds of events that must occur if enough histories are run.
     const KINDS: &'static [&'static str];
 
     /// All kinds that a report lists, for a simulation that builds on another one.
@@ -32,18 +33,18 @@ pub(super) trait Simulated: Clone {
 
     fn event_count(&self) -> usize;
 
-    /// The same without `count` of the events.
+    /// A copy of the plan without the `count` events from index `at` on.
     #[must_use]
     fn without(&self, at: usize, count: usize) -> Self;
 
-    /// The plan in words, an event a line.
+    /// The plan as text, with one event per line.
     fn lines(&self) -> Vec<String>;
 
-    /// Lets it happen; with everything that happened, if that is to be told.
+    /// Plays the plan. With `is_told`, the outcome includes every step.
     fn play(&self, is_told: bool) -> Outcome;
 }
 
-/// The events but for `count` of them.
+/// The events without the `count` events from index `at` on.
 pub(super) fn all_but<T: Clone>(events: &[T], at: usize, count: usize) -> Vec<T> {
     let kept = |(position, event): (usize, &T)| {
         (position < at || position >= at + count).then(|| event.clone())

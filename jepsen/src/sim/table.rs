@@ -15,18 +15,18 @@ use super::world::World;
 use crate::table::{self, Table};
 
 const PRODUCER: i64 = 7;
-/// Few, so that most records are superseded soon.
+/// The number of keys. It is small, so that most records are superseded soon.
 const KEYS: u64 = 4;
 /// How long the producer waits for an answer.
 const PATIENCE: u64 = 500;
-/// How often a round of the cleaner may ask for time.
+/// The maximum number of times that a round of the cleaner may wait.
 const PASSES_MAX: u32 = 1_000;
 
 /// The producer of the table.
 #[derive(Debug)]
 pub(super) struct Writer {
     table: Table,
-    /// The batch without an answer: its checksum, and when it was sent last.
+    /// The unanswered batch: its checksum, and when it was last sent.
     out: Option<(u32, u64)>,
 }
 
@@ -41,7 +41,8 @@ impl Default for Writer {
 }
 
 impl Writer {
-    /// A deposed leader may lack the batch before: only what the leader of today says counts.
+    /// Handles an answer. A sequence error counts only from the current leader, because a deposed
+    /// one may lack the previous batch.
     fn hear(&mut self, told: &Told, leads: bool) -> Result<(), Violation> {
         if self.out.is_none_or(|(crc, _)| crc != told.crc) {
             return Ok(());
@@ -52,14 +53,14 @@ impl Writer {
                 let what = "it refuses the next batch of its only producer";
                 return Err(broken("producer", told.node, told.key, what));
             }
-            // It is sent again.
+            // The producer will send the batch again.
             Answer::OutOfSequence | Answer::NotWritten | Answer::ReadOnly | Answer::Unclear => {}
         }
         self.out = None;
         Ok(())
     }
 
-    /// Whether a log has what it must have.
+    /// Checks that a log has the latest record of each key and the producer's last batch.
     pub(super) fn check(
         &self,
         (node, key): (usize, ReplicaKey),
@@ -71,7 +72,7 @@ impl Writer {
     }
 }
 
-/// What a round of the cleaner waits for: the log's writer, and the files.
+/// Runs the work that a round of the cleaner waits for: the log's writer, and the file operations.
 struct Writers<'a> {
     process: &'a Process,
     passes: u32,
@@ -98,7 +99,7 @@ impl World<'_> {
         Some(ReplicaKey { topic, partition })
     }
 
-    /// The producer's next batch, or one of the others.
+    /// Writes the idempotent producer's next batch, or a batch of another producer.
     pub(super) fn put(&mut self, is_by_producer: bool) {
         let Some(key) = self.table_key() else {
             return;
@@ -144,7 +145,7 @@ impl World<'_> {
 
     pub(super) fn hear_of_table(&mut self, told: &Told) -> Result<(), Violation> {
         let key = told.key;
-        // An unclean election may have cost the producer's batches, too.
+        // An unclean election may have lost the producer's batches too.
         if self.oracle.has_lost(key) {
             return Ok(());
         }
@@ -152,7 +153,7 @@ impl World<'_> {
         self.oracle.writer.hear(told, leads)
     }
 
-    /// Cleans what a node has to clean.
+    /// Runs the cleaner on each of a node's logs that is due.
     pub(super) fn clean(&mut self, node: usize) {
         let hash_key = u128::from(self.rng.next_u64()).to_be_bytes();
         if self.nodes.get(node).is_some_and(|node| node.is_paused) {

@@ -1,4 +1,5 @@
-//! What happened, as one number: two runs of a seed are the same history if their hashes are equal.
+//! A hash of everything that happened. Two runs of a seed are the same history if their hashes are
+//! equal.
 
 /// A running hash of steps and states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,13 +12,13 @@ impl Default for Trace {
 }
 
 impl Trace {
-    /// Takes in one number.
+    /// Mixes one number into the hash.
     pub(super) fn add(&mut self, number: u64) {
         let mixed = (self.0 ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.0 = mixed ^ (mixed >> 29);
     }
 
-    /// What was taken in so far.
+    /// The hash so far.
     pub(super) fn hash(self) -> u64 {
         self.0
     }

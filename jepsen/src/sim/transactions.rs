@@ -1,11 +1,13 @@
 //! Transactions in one thread: the node's own coordinators and producer state, with producers, logs and the network simulated.
 //!
-//! - What runs is what the node runs: `TransactionMachine` and `GroupMachine` with the batches that they write, byte for byte,
-//!   and `ProducerStates` as the judge of every append. Simulated are `coordinator::runtime`, the verification of a first write
-//!   and the sender of markers (`broker::transactions`).
-//! - Producers are of both transaction versions, two instances for each transactional id. They crash, give up, and go on after
-//!   they were fenced. Requests, answers, verifications and markers are late, lost and repeated. The wall clock jumps, ids
-//!   expire, and some begin a few epochs below the last.
+//! - The simulator runs the node's own `TransactionMachine` and `GroupMachine`, which write exactly
+//!   the node's batches, and its `ProducerStates`, which validates every append. It models
+//!   `coordinator::runtime`, the verification of a first write, and the sender of markers
+//!   (`broker::transactions`).
+//! - Producers use both transaction versions, with two instances for each transactional id. They
+//!   crash, abandon requests, and continue after they were fenced. Requests, answers, verifications
+//!   and markers are late, lost and repeated. The wall clock jumps, ids expire, and some ids start
+//!   a few epochs below the maximum.
 //! - Every log changes its leader and then loses any part of what is not committed. A new transaction coordinator may load a
 //!   compacted log, and the old one goes on answering and sending markers for a while.
 //!

@@ -1,4 +1,5 @@
-//! The cluster and its time: takes one event after the other, and looks at every invariant after each.
+//! The simulated cluster and its clock. It processes one event at a time, and checks every
+//! invariant after each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,12 +29,12 @@ use crate::rng::Rng;
 
 /// How long a quorum without a majority waits before it elects.
 const ELECTION_TIMEOUT: u64 = 120;
-/// How long everything has to come together once all is healed.
+/// The time within which the cluster must converge once all faults are healed.
 const PATIENCE: u64 = 8_000;
-/// The longest that the cluster may take to begin.
+/// The time within which the cluster must start.
 const BEGIN: u64 = 3_000;
 
-/// What happens next somewhere.
+/// A scheduled event.
 #[derive(Clone, Debug)]
 pub(super) enum Event {
     Planned(usize),
@@ -43,11 +44,11 @@ pub(super) enum Event {
         key: ReplicaKey,
         to_all: bool,
     },
-    /// The life's clock, and housekeeping.
+    /// Drives the broker's lifecycle and its housekeeping.
     Tick,
-    /// The I/O thread has time.
+    /// The I/O thread runs its pending work.
     Disk,
-    /// The quorum's log came further on this node.
+    /// This node's copy of the quorum's log advances.
     Follow,
     /// The replicas apply the latest image.
     Publish,
@@ -57,29 +58,29 @@ pub(super) enum Event {
     /// The task that fetches from this leader runs.
     Fetch(Lane),
     FetchTimedOut(Lane, u64),
-    /// A parked fetch that was woken looks again.
+    /// A parked fetch that was woken reads again.
     Reread(u64),
     /// A parked fetch has waited as long as it may.
     WaitOver(u64),
     /// This node is told that it leads the quorum.
     Lead(u64),
     Deposed(u64),
-    /// Its proposal came to nothing, or to something it will not hear of.
+    /// This node's proposal has failed, or its outcome is unknown.
     ProposalFailed(u64),
-    /// The entry of this number is in the log, and this node's own.
+    /// This node's proposal with this number is in the log.
     Decided(u64, Option<Applied>),
-    /// The barrier of a group without facts was passed.
+    /// A group without records has passed its barrier.
     Barrier(u64),
-    /// A closed connection tells that a process may be gone.
+    /// A closed connection suggests that a process may have died.
     Suspect(BrokerId, BrokerEpoch),
-    /// The quorum looks after its leader, and commits.
+    /// The quorum checks its leader, and elects a new one if necessary.
     Quorum,
     Commit(u64),
     /// A node whose process ended by itself is started again.
     Restart,
 }
 
-/// An event and where it happens: on a process, on a machine, or nowhere in particular.
+/// An event and its target: one process on one node, or none in particular.
 #[derive(Clone, Debug)]
 pub(super) struct Due {
     pub(super) at: Option<(usize, u64)>,
@@ -101,7 +102,7 @@ pub(super) struct World<'p> {
     pub(super) config: NodeConfig,
     pub(super) settings: Settings,
     pub(super) nodes: Vec<Node>,
-    /// What a paused node would have done.
+    /// The events that wait for each paused node.
     pub(super) deferred: BTreeMap<usize, Vec<Due>>,
     pub(super) quorum: Quorum,
     pub(super) links: Links,
@@ -111,7 +112,7 @@ pub(super) struct World<'p> {
     pub(super) trace: Trace,
     pub(super) steps: u64,
     pub(super) topic: Option<TopicId>,
-    /// Nodes that lost what only their page cache had, and are not back in every in-sync set.
+    /// The nodes that lost their unsynced data, and are not yet back in every ISR.
     pub(super) degraded: BTreeSet<usize>,
     /// Nodes that have found their journal damaged at a start.
     pub(super) torn: BTreeSet<usize>,
@@ -120,7 +121,8 @@ pub(super) struct World<'p> {
     /// Nodes whose disk was replaced and that are not back.
     pub(super) wiped: BTreeSet<usize>,
     pub(super) is_topic_asked_for: bool,
-    /// Somebody lets anybody lead, to end what does not end by itself.
+    /// Whether an operator allows unclean elections, to resolve states that do not resolve
+    /// themselves.
     is_operator_here: bool,
     /// Nothing is lost or delayed any more.
     pub(super) is_healed: bool,
@@ -128,7 +130,7 @@ pub(super) struct World<'p> {
     /// Patches whose outcome is not known yet.
     pub(super) patches: Vec<tokio::sync::oneshot::Receiver<bool>>,
     touched: BTreeSet<usize>,
-    /// What happened, in words, if somebody wants to read it.
+    /// The steps of the history as text, if the caller asked for them.
     story: Option<Vec<String>>,
     standings: BTreeMap<(usize, ReplicaKey), String>,
 }
@@ -197,7 +199,7 @@ impl<'p> World<'p> {
         })
     }
 
-    /// Has the history told.
+    /// Turns on the recording of the story.
     pub(super) fn told(mut self) -> Self {
         self.story = Some(Vec::new());
         self
@@ -256,7 +258,7 @@ impl<'p> World<'p> {
         while self.now < deadline {
             self.step()?;
             for node in 0..self.nodes.len() {
-                // It was about to stop when all was healed.
+                // A node that was already stopping when the faults were healed needs another start.
                 if self
                     .nodes
                     .get(node)
@@ -266,7 +268,7 @@ impl<'p> World<'p> {
                 }
             }
             if self.now > deadline - PATIENCE / 2 && !self.is_operator_here {
-                // Whom nobody can know to have everything only an operator lets lead.
+                // Only an operator may elect a replica that is not known to have all records.
                 self.is_operator_here = true;
                 self.check_operator_is_needed()?;
                 self.elect_uncleanly();
@@ -276,14 +278,15 @@ impl<'p> World<'p> {
                 next_skip = self.now + PATIENCE / 10;
                 self.skip_lost_records();
             }
-            // An election, of a preferred leader for example, takes a while to get around. So does a backlog of small fetches.
+            // An election, for example of a preferred leader, takes a while to reach all nodes. A
+            // backlog of small fetches takes a while too.
             let progress = (self.quorum.image().version(), self.oracle.committed_total());
             if !self.is_whole() || progress != settled_at {
                 settled_at = progress;
                 whole_since = None;
                 continue;
             }
-            // Long enough for the last high watermarks to get around.
+            // Wait long enough for the last high watermarks to reach all replicas.
             if self.now > *whole_since.get_or_insert(self.now) + 400 {
                 break;
             }
@@ -304,7 +307,8 @@ impl<'p> World<'p> {
         }
     }
 
-    /// Nobody who is sure to have everything is there to lead.
+    /// Checks that each partition without a leader really needs an operator, because it has no live
+    /// replica that could be elected automatically.
     fn check_operator_is_needed(&self) -> Result<(), Violation> {
         let image = self.quorum.image();
         for topic in image.topics().iter() {
@@ -334,7 +338,7 @@ impl<'p> World<'p> {
         Ok(())
     }
 
-    /// Until the cluster is whole and its topic is there.
+    /// Runs until the cluster is whole and its topic exists.
     fn begin(&mut self) -> Result<(), Violation> {
         while self.topic.is_none() || !self.is_whole() {
             self.step()?;
@@ -390,13 +394,13 @@ impl<'p> World<'p> {
         self.queue.insert((at.max(self.now), number), due);
     }
 
-    /// Something that a process will do, unless it has ended by then.
+    /// Schedules an event for a node's current process. It is dropped if that process ends first.
     pub(super) fn schedule_on(&mut self, node: usize, after: u64, event: Event) {
         let boot = self.nodes.get(node).map_or(0, |node| node.boot);
         self.schedule(self.now + after, Some((node, boot)), event);
     }
 
-    /// A partition by its number in the plan: the last one is that of the topic that comes and goes.
+    /// A partition by its number in the plan. The last number stands for the short-lived topic.
     pub(super) fn key(&self, partition: i32) -> Option<ReplicaKey> {
         let is_passing = partition == self.plan.shape.partitions;
         let (topic, partition) = if is_passing {
@@ -460,7 +464,8 @@ impl<'p> World<'p> {
         }
     }
 
-    /// What the step has left to do, and whether everything still holds.
+    /// Finishes the work that the step left on the nodes that it touched, and checks their
+    /// invariants.
     fn settle(&mut self) -> Result<(), Violation> {
         let touched = std::mem::take(&mut self.touched);
         for node in touched {
@@ -469,7 +474,7 @@ impl<'p> World<'p> {
         Ok(())
     }
 
-    /// A node was worked on in this step.
+    /// Marks a node as changed by this step.
     pub(super) fn touch(&mut self, node: usize) {
         self.touched.insert(node);
     }
@@ -492,7 +497,7 @@ impl<'p> World<'p> {
         Ok(())
     }
 
-    /// Tells how a node's replicas stand, where that is new.
+    /// Adds the changed states of a node's replicas to the story.
     fn tell_of_replicas(&mut self, node: usize) {
         if self.story.is_none() {
             return;
@@ -585,12 +590,14 @@ impl<'p> World<'p> {
                 partitions.join("; ")
             )
         });
-        // Whoever decides has passed a barrier in its own term, so it decided over everything before.
+        // A controller has passed a barrier in its own term, so its decision took all earlier
+        // entries into account.
         if matches!(applied, Some(Applied::Invalid | Applied::Stale)) {
             let text = format!("a decision does not apply: {applied:?}");
             return Err(Violation::new("M1", text));
         }
-        // What a crash has taken is seen in the logs themselves.
+        // Crashes need not be passed in, because the simulator sees their losses in the logs
+        // themselves.
         decisions::check(&before, &entry, |_| false)
             .map_err(|text| Violation::new("decision", text))?;
         let is_anybody_allowed = self.plan.shape.is_unclean_allowed || self.is_operator_here;
@@ -636,7 +643,8 @@ impl<'p> World<'p> {
         }
     }
 
-    /// Who is in every in-sync set again has everything again.
+    /// Stops treating a node as degraded once it is back in every ISR, because it then has all
+    /// records again.
     fn forget_degraded(&mut self) {
         let image = self.quorum.image();
         let nodes = &self.nodes;
@@ -677,7 +685,7 @@ impl<'p> World<'p> {
         reached * 2 > self.nodes.len()
     }
 
-    /// Looks after the quorum's leader.
+    /// Elects a new leader of the quorum if the current one has lacked a majority for too long.
     pub(super) fn look_after_quorum(&mut self) -> Result<(), Violation> {
         self.schedule(self.now + 25, None, Event::Quorum);
         let is_led = self.quorum.leader.is_some_and(|leader| {
@@ -695,7 +703,7 @@ impl<'p> World<'p> {
         Ok(())
     }
 
-    /// Another leader of the quorum, if anybody reaches a majority.
+    /// Elects another leader of the quorum, if any node reaches a majority.
     pub(super) fn elect(&mut self) -> Result<(), Violation> {
         let all = 0..self.nodes.len();
         let able: Vec<usize> = all.filter(|node| self.has_majority(*node)).collect();
@@ -708,7 +716,8 @@ impl<'p> World<'p> {
         let Some(leader) = from.get(self.rng.index(from.len())).copied() else {
             return Ok(());
         };
-        // What the leader before has asked for is in the log now, or never will be; it can't know.
+        // The previous leader's proposal is committed now or never, and that leader cannot know
+        // which.
         if let Some(pending) = self.quorum.pending.take() {
             self.counts.add("proposal with unclear outcome");
             let failed = Event::ProposalFailed(pending.number);
@@ -748,7 +757,8 @@ impl<'p> World<'p> {
             self.counts.add("delayed RPC");
         }
         for at in fate.arrivals {
-            // Whoever listens there by then.
+            // Address the message to the node's current process. It is dropped if that process ends
+            // first.
             let to = message.to;
             let boot = self.nodes.get(to).map_or(0, |node| node.boot);
             self.schedule(at, Some((to, boot)), Event::Arrive(message.clone()));
@@ -777,7 +787,7 @@ impl<'p> World<'p> {
         Ok(())
     }
 
-    /// The process of a paused node goes on: with what is overdue.
+    /// Resumes a paused node, and schedules its overdue events.
     pub(super) fn resume(&mut self, node: usize) {
         if let Some(machine) = self.nodes.get_mut(node) {
             machine.is_paused = false;

@@ -21,30 +21,32 @@ use crate::frames::{decode, encode, text};
 use crate::history::{Datum, Key, Note};
 
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);
-/// How long an answer is waited for: less than many pauses and cuts last, so that requests arrive after their repetitions.
+/// The timeout for an answer. It is shorter than many pauses and cuts, so that some requests arrive
+/// after their retries.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1200);
-/// How long a request is repeated: longer than a failover takes. The pauses double.
+/// How long a request is retried, which is longer than a failover takes. The pause doubles after
+/// each attempt.
 const REPEATED_FOR: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 pub(super) const PAUSE_MAX: Duration = Duration::from_millis(100);
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// The epoch or the transaction of a producer is over.
+/// The errors that mean that a producer's epoch or transaction is over.
 const FENCED: [ResponseError; 4] = [
     ResponseError::ProducerFenced,
     ResponseError::InvalidProducerEpoch,
     ResponseError::InvalidTxnState,
     ResponseError::TransactionAbortable,
 ];
-/// A member or its generation is gone.
+/// The errors that mean that a member or its generation is gone.
 const STALE: [ResponseError; 4] = [
     ResponseError::UnknownMemberId,
     ResponseError::IllegalGeneration,
     ResponseError::FencedMemberEpoch,
     ResponseError::StaleMemberEpoch,
 ];
-/// What else a healthy node may answer that no repetition mends. A leader that is deposed and does not know it yet may lack
-/// a producer's last batch.
+/// The other errors that a healthy node may return and that retrying does not fix. A deposed leader
+/// that does not know it yet may lack a producer's last batch.
 const EXPECTED: [ResponseError; 2] = [
     ResponseError::RebalanceInProgress,
     ResponseError::OutOfOrderSequenceNumber,
@@ -79,8 +81,9 @@ impl Trouble {
         }
     }
 
-    /// Whether the request may have had an effect, or may still have one. A coordinator that is deposed while its record
-    /// waits for the followers answers `NOT_COORDINATOR`, and the record may live on.
+    /// Whether the request may have had an effect, or may still have one. For example, a
+    /// coordinator that is deposed while its record waits for the followers answers
+    /// `NOT_COORDINATOR`, but the record may survive.
     fn is_unclear(&self) -> bool {
         match self {
             Self::Unsent(_)
@@ -91,13 +94,13 @@ impl Trouble {
         }
     }
 
-    /// What the history says of it.
+    /// The error as the history records it.
     pub(super) fn note(&self) -> Note {
         Note::Error(Datum::Text(self.to_string()))
     }
 }
 
-/// Who is asked.
+/// The recipient of a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Target<'a> {
     Leader(Key),
@@ -110,7 +113,8 @@ pub(super) struct Call<'a, R: Request> {
     to: Target<'a>,
     version: i16,
     request: R,
-    /// The first error code of an answer; none if the answer lacks what was asked for.
+    /// Extracts the first error code of an answer, or `None` if the answer lacks the requested
+    /// item.
     code: fn(&R::Response) -> Option<i16>,
     within: Duration,
 }
@@ -131,22 +135,23 @@ impl<'a, R: Request> Call<'a, R> {
         }
     }
 
-    /// The node may hold it for so long.
+    /// Extends the timeout by the time for which the node may hold the request.
     pub(super) fn held(mut self, held: Duration) -> Self {
         self.within += held;
         self
     }
 }
 
-/// See the module.
+/// A client with one connection to each node.
 #[derive(Debug)]
 pub(super) struct Client {
     pub(super) run: Rc<dyn Run>,
     connections: BTreeMap<i32, Link>,
-    /// The node that was named last as coordinator, and whether it is still believed to be. A client has one coordinator.
+    /// The last node that was named as the coordinator, and whether the client still believes that.
+    /// A client has only one coordinator.
     coordinator: Option<(i32, bool)>,
     correlation_id: i32,
-    /// How many attempts may have had an effect though they did not succeed.
+    /// The number of failed attempts that may nevertheless have had an effect.
     pub(super) unclear_count: u64,
 }
 
@@ -278,8 +283,8 @@ impl Client {
         Err(trouble)
     }
 
-    /// Takes the connection to a node. One that is known to be closed is not used: what was sent there would be of unknown
-    /// outcome though nobody got it.
+    /// Takes the connection to a node. A connection that is known to be closed is replaced, because
+    /// a request on it would have an unknown outcome although no node received it.
     async fn connection(&mut self, node: i32) -> Result<Link, Trouble> {
         if let Some(mut open) = self.connections.remove(&node)
             && link::is_open(&mut open)
@@ -305,13 +310,13 @@ async fn exchange(stream: &mut Link, frame: &[u8]) -> io::Result<Bytes> {
     Ok(answer.into())
 }
 
-/// Who leads a key in which leader epoch.
+/// A key's leader and leader epoch.
 pub(super) fn leader(run: &dyn Run, key: Key) -> Result<(i32, i32), Trouble> {
     run.leader(key)
         .ok_or_else(|| Trouble::Unsent("no leader is known".to_owned()))
 }
 
-/// The first code that is an error, or else 0; none if there is none at all.
+/// The first code that is an error, or else 0. Returns `None` if there are no codes.
 pub(super) fn first_error(codes: impl IntoIterator<Item = i16>) -> Option<i16> {
     codes
         .into_iter()
@@ -334,7 +339,7 @@ pub(super) fn millis(duration: Duration) -> i32 {
 mod tests {
     use super::*;
 
-    /// A wrong `fail` makes an aborted read out of a healthy log.
+    /// A wrong `fail` would make the checker report an aborted read in a healthy log.
     #[test]
     fn only_what_proves_that_nothing_was_done_is_clear() {
         let clear = [

@@ -1,7 +1,8 @@
 //! The clients of w4: one transactional producer writes the source, and three groups copy it on, level by level.
 //!
-//! - A member copies what it has polled, and commits its offsets, in one transaction. After one that has not surely
-//!   committed, and whenever its keys may have changed, it goes on where the group's offsets say.
+//! - A member copies its polled records and commits its offsets in one transaction. It resumes from
+//!   the group's committed offsets after a transaction that may not have committed, and whenever
+//!   its keys may have changed.
 //! - Members leave at once, after two transactions or after many, and new ones join. Some vanish, and some are silent for
 //!   longer than their session in the middle of a transaction.
 
@@ -20,16 +21,17 @@ use crate::rng::Rng;
 use crate::w3::Consumed;
 use crate::w4::{Levels, copy_of};
 
-/// Of the groups, in the order of their levels.
+/// The assignor of each group, in the order of the levels.
 const ASSIGNORS: [Assignor; 3] = [Assignor::Range, Assignor::Uniform, Assignor::RoundRobin];
-/// The source and the levels. There are at least so many keys, and so many threads.
+/// The number of levels, including the source. A run needs at least this many keys and threads.
 pub const PARTS: usize = 1 + ASSIGNORS.len();
 /// The most values that the source sends to one key in a transaction.
 const BATCH_MAX: u64 = 40;
-/// How often in a hundred a member is silent in a transaction, and for how much longer than its session.
+/// The percentage of transactions in which a member falls silent, and the time by which that
+/// silence exceeds its session.
 const SILENT_PERCENT: u64 = 2;
 const SILENT_BEYOND: Duration = Duration::from_millis(500);
-/// The most transactions of a member.
+/// The maximum number of transactions before a member leaves.
 const LIFE_MAX: u64 = 100;
 
 /// A client thread: the first writes the source, and the others are members of the groups in turn.
@@ -44,15 +46,16 @@ pub struct Worker {
     output: Vec<Key>,
     /// Transactions until the member leaves.
     life: u64,
-    /// The faults are over: it only commits.
+    /// Set once the faults are over. The worker then commits every transaction.
     is_calm: bool,
     rng: Rng,
 }
 
-/// What a transaction sends to one key.
+/// The values that a transaction sends to one key.
 type Batch = (Key, Vec<Value>);
 
-/// Deals the keys out in turn: neighbours have different leaders, so each level has partitions on several nodes.
+/// Distributes the keys over the levels round robin. Neighbouring keys have different leaders, so
+/// each level has partitions on several nodes.
 fn levels(keys: &[Key]) -> Levels {
     let level = |number| keys.iter().copied().skip(number).step_by(PARTS).collect();
     Levels((0..PARTS).map(level).collect())
@@ -87,7 +90,7 @@ impl Worker {
         }
     }
 
-    /// One transaction at most.
+    /// Runs at most one transaction.
     pub async fn step(&mut self) {
         if self.rng.chance(10) {
             let key = self.output[self.rng.index(self.output.len())];
@@ -99,7 +102,7 @@ impl Worker {
         }
     }
 
-    /// Whether it committed.
+    /// Writes one transaction to the source, and returns whether it committed.
     async fn write_source(&mut self) -> bool {
         let mut batches = Vec::new();
         for &key in &self.output {
@@ -114,7 +117,8 @@ impl Worker {
         self.transact(&batches, Vec::new()).await
     }
 
-    /// Sees to the member's place in its group, and to where it reads.
+    /// Keeps the membership up to date, and loads the group's offsets if the worker has no
+    /// positions.
     async fn find_positions(&mut self) -> Result<(), Trouble> {
         let Some(member) = &mut self.member else {
             return Ok(());
@@ -169,7 +173,7 @@ impl Worker {
         }
     }
 
-    /// Whether it committed.
+    /// Runs one transaction, and returns whether it committed.
     async fn transact(&mut self, batches: &[Batch], consumed: Vec<Consumed>) -> bool {
         let is_calm = self.is_calm || batches.is_empty();
         let plan = if is_calm {
@@ -206,7 +210,8 @@ impl Worker {
         kind == Kind::Ok
     }
 
-    /// Works until its level has all that the one before has; whether it got there in time.
+    /// Works until this level has every record of the previous one. Returns whether it finished in
+    /// time.
     async fn catch_up(&mut self, until: Instant) -> bool {
         self.is_calm = true;
         let ends = self.process.await_settled(&self.input, until).await;
@@ -232,7 +237,8 @@ impl Worker {
     }
 }
 
-/// The operation that sends batches, the first of which were acknowledged at `bases`.
+/// The operation that sends `batches`. `bases` has the offsets of the leading batches that were
+/// acknowledged.
 fn sends(batches: &[Batch], bases: &[Offset]) -> Action {
     let mut sends = Vec::new();
     for (number, (key, values)) in batches.iter().enumerate() {

@@ -1,7 +1,8 @@
-//! A member of a group that shares some keys: with the classic protocol, or that of KIP-848.
+//! A member of a group that shares some keys, using either the classic protocol or that of KIP-848.
 //!
-//! It talks to its coordinator only between two transactions. So it gives a partition up only when it has done with it, and
-//! loses its place when a transaction takes longer than its session, as a member does whose process is paused.
+//! It contacts its coordinator only between transactions. It therefore gives up a partition only
+//! when it has finished with it. It loses its membership when a transaction outlasts its session,
+//! like a member whose process is paused.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -26,7 +27,7 @@ use super::process::Positions;
 use crate::frames::text;
 use crate::history::Key;
 
-/// The same for both protocols: see [`CONFIG`](super::CONFIG).
+/// The session timeout, which is the same for both protocols. See [`CONFIG`](super::CONFIG).
 pub(super) const SESSION: Duration = Duration::from_millis(1500);
 const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
 /// The member epochs of KIP-848 that join and that leave.
@@ -36,15 +37,17 @@ const LEAVING: i32 = -1;
 /// Who assigns partitions, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Assignor {
-    /// The leader of a classic group, in runs of neighbours.
+    /// The leader of a classic group assigns ranges of neighbouring partitions.
     Range,
-    /// The same in turns, and each generation begins with another member.
+    /// The leader of a classic group assigns round robin, starting with another member in each
+    /// generation.
     RoundRobin,
-    /// The broker (KIP-848). It assigns the whole topic; members ignore what is not of their keys.
+    /// The broker assigns the whole topic (KIP-848). Members ignore the partitions that are not
+    /// among their keys.
     Uniform,
 }
 
-/// See the module.
+/// The state of one group member.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) client: Client,
@@ -78,7 +81,8 @@ impl Member {
         }
     }
 
-    /// Joins, or sends a heartbeat if one is due. Whether it may have lost or gained keys.
+    /// Joins, or sends a heartbeat if one is due. Returns whether the member may have lost or
+    /// gained keys.
     pub(super) async fn keep_up(&mut self) -> Result<bool, Trouble> {
         if self.generation != JOINING && Instant::now() < self.heartbeat_due {
             return Ok(false);
@@ -99,14 +103,16 @@ impl Member {
         has_changed
     }
 
-    /// Forgets its place without a word; it joins next as a new member.
+    /// Forgets the membership without notifying the coordinator. The next join is that of a new
+    /// member.
     pub(super) fn vanish(&mut self) {
         self.id.clear();
         self.generation = JOINING;
         self.assigned.clear();
     }
 
-    /// The same, and tells the coordinator. If that does not hear it, the session ends.
+    /// Leaves the group. If the request does not reach the coordinator, the session expires
+    /// instead.
     pub(super) async fn leave(&mut self) {
         if self.assignor == Assignor::Uniform {
             self.generation = LEAVING;
@@ -129,7 +135,8 @@ impl Member {
         assigned.filter(|key| self.keys.contains(key)).collect()
     }
 
-    /// Where the group goes on with these keys. It is refused while a transaction may still change that (KIP-447).
+    /// Fetches the group's committed offsets for these keys. The request is refused while an open
+    /// transaction may still change them (KIP-447).
     pub(super) async fn committed(&mut self, keys: &[Key]) -> Result<Positions, Trouble> {
         let topic = OffsetFetchRequestTopic::default()
             .with_name(self.client.topic())
@@ -155,7 +162,7 @@ impl Member {
         );
         let told = self.client.ask(&call).await?;
         let told = told.topics.iter().flat_map(|topic| &topic.partitions);
-        // Without an offset, from the beginning.
+        // A key without a committed offset is read from the beginning.
         let positions = told.map(|one| {
             (
                 key_of(one.partition_index),
@@ -231,7 +238,7 @@ impl Member {
         });
         let joined = self.client.ask(&call.held(SESSION)).await?;
         self.id = joined.member_id.to_string();
-        // Only the leader is told of members.
+        // Only the leader receives the list of members.
         let mut assignments = Vec::new();
         for (place, member) in joined.members.iter().enumerate() {
             let topic = TopicPartition::default()
@@ -276,7 +283,7 @@ impl Member {
     }
 }
 
-/// A subscription or an assignment in version 0, behind that number.
+/// Encodes a subscription or an assignment in version 0, prefixed with that version number.
 fn embed(message: &impl Encodable) -> Result<Bytes, Trouble> {
     let mut bytes = Vec::new();
     bytes.put_i16(0);

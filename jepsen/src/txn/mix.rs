@@ -1,4 +1,5 @@
-//! The clients of w3: transactions of a few sends and polls, polls alone, and looks at the last stable offset.
+//! The clients of w3. They run transactions of a few sends and polls, single polls, and queries of
+//! the last stable offset.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -25,7 +26,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// It reads all keys from their beginnings on.
+    /// Creates a worker that reads all keys from their beginnings.
     pub fn new(run: &Rc<dyn Run>, thread: Thread, keys: &[Key], rng: Rng) -> Self {
         let mut process = Process::new(run, thread);
         process.assign(keys.iter().map(|key| (*key, 0)).collect());
@@ -73,7 +74,7 @@ impl Worker {
         }
     }
 
-    /// Whether it committed.
+    /// Runs one transaction, and returns whether it committed.
     async fn transact(&mut self, plan: Plan, mut parts: Vec<MicroOp>) -> bool {
         if self.producer.begin(plan).await.is_err() {
             return false;

@@ -1,4 +1,5 @@
-//! A client thread as the history sees it: one process after the other, each a `read_committed` consumer with positions.
+//! A client thread as the history sees it: a series of processes, each of which is a
+//! `read_committed` consumer with positions.
 //!
 //! - An operation of unknown outcome ends its process.
 //! - A position moves only when the operation that read up to it is recorded as ok.
@@ -24,7 +25,7 @@ const FETCH_HELD: Duration = Duration::from_millis(10);
 const PARTITION_BYTES: i32 = 32 << 10;
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
-/// What `ListOffsets` takes for the end of a log.
+/// The timestamp with which `ListOffsets` asks for the end of a log.
 const LATEST: i64 = -1;
 
 /// The next offset to read of each key.
@@ -32,7 +33,7 @@ pub(super) type Positions = BTreeMap<Key, u64>;
 /// The records of a poll; keys without any are left out.
 pub(super) type Polled = Vec<(Key, Vec<Record>)>;
 
-/// See the module.
+/// The current process of a client thread.
 #[derive(Debug)]
 pub(super) struct Process {
     client: Client,
@@ -55,13 +56,14 @@ impl Process {
         &*self.client.run
     }
 
-    /// An operation begins.
+    /// Records the start of an operation.
     pub(super) fn invoke(&self, action: Action) {
         self.run()
             .record(self.number, Kind::Invoke, action, Vec::new());
     }
 
-    /// It ends. The next process goes on at the positions of one that ends with it.
+    /// Records the end of an operation. If that ends the process, the next process continues at the
+    /// same positions.
     pub(super) fn complete(&mut self, action: Action, (kind, notes): (Kind, Vec<Note>)) {
         self.run().record(self.number, kind, action, notes);
         if kind == Kind::Info {
@@ -70,13 +72,14 @@ impl Process {
         }
     }
 
-    /// An operation that takes no time and can't fail.
+    /// Records an operation that takes no time and cannot fail.
     pub(super) fn state(&self, action: Action) {
         self.invoke(action.clone());
         self.run().record(self.number, Kind::Ok, action, Vec::new());
     }
 
-    /// Reads these keys from now on. To a checker, a key that stays assigned keeps its position, so none stays.
+    /// Reads these keys from now on. All keys are unassigned first, because the checker assumes
+    /// that a key that stays assigned keeps its position.
     pub(super) fn assign(&mut self, positions: Positions) {
         if !self.positions.is_empty() {
             self.state(Action::Assign(Vec::new()));
@@ -100,7 +103,7 @@ impl Process {
         polled.ok()
     }
 
-    /// The same as a part of an operation, whose positions it moves.
+    /// Polls as a part of a larger operation, and advances that operation's `positions`.
     pub(super) async fn fetch(
         &mut self,
         key: Key,
@@ -207,8 +210,9 @@ impl Process {
         Ok(Offset(told.topics[0].partitions[0].offset.cast_unsigned()))
     }
 
-    /// Waits until no transaction is open on these keys, but looks at each at least once. The last stable offsets that it was
-    /// told; a transaction that hangs is for the checker to find.
+    /// Waits until no transaction is open on these keys, querying each key at least once. Returns
+    /// the last stable offsets that it received. A hanging transaction is left for the checker to
+    /// find.
     pub(super) async fn await_settled(&mut self, keys: &[Key], until: Instant) -> Positions {
         let mut ends = Positions::new();
         for &key in keys {
@@ -224,7 +228,8 @@ impl Process {
         ends
     }
 
-    /// Once nobody writes any more: waits for all transactions to end, and reads every key from its beginning.
+    /// Waits for all transactions to end, and reads every key from its beginning. Called once all
+    /// writes have stopped.
     pub(super) async fn read_everything(&mut self, keys: &[Key], within: Duration) {
         let ends = self.await_settled(keys, Instant::now() + within).await;
         let until = Instant::now() + within;
@@ -248,7 +253,7 @@ impl Process {
     }
 }
 
-/// How an operation ends that only reads.
+/// The outcome of an operation that only reads.
 fn ending<T>(result: &Result<T, Trouble>) -> (Kind, Vec<Note>) {
     match result {
         Ok(_) => (Kind::Ok, Vec::new()),

@@ -1,8 +1,11 @@
-//! A transactional producer of either transaction version, and what is done to its transactions on purpose.
+//! A transactional producer of either transaction version, and the deliberate disturbances of its
+//! transactions.
 //!
-//! - No transaction begins while the one before may be open: the producer takes a new epoch first, which aborts it.
-//! - In version 1 it also does so after any attempt of unclear outcome. That version can't tell a late request of one
-//!   transaction from a request of the next (KAFKA-17754). In version 2 it goes on, and the broker has to tell them apart.
+//! - No transaction begins while the previous one may be open. The producer takes a new epoch
+//!   first, which aborts it.
+//! - In version 1 it also takes a new epoch after any attempt of unclear outcome, because that
+//!   version cannot tell a late request of one transaction from a request of the next
+//!   (KAFKA-17754). In version 2 the producer continues, and the broker has to tell them apart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -28,24 +31,24 @@ use crate::history::{Key, Kind, Note, Offset, Value};
 use crate::rng::Rng;
 use crate::w3::{Account, Consumed, Disturbance, End, TransactionVersion};
 
-/// The timeout of most transactions, which outlive a failover; that of those which are left to it; and how long their
-/// producer sleeps.
+/// Most transactions have `TIMEOUT`, which outlasts a failover. Those that are meant to time out
+/// have `SHORT_TIMEOUT`, and an oversleeping producer sleeps for `OVERSLEEP`.
 const TIMEOUT: Duration = Duration::from_secs(6);
 const SHORT_TIMEOUT: Duration = Duration::from_millis(400);
 const OVERSLEEP: Duration = Duration::from_millis(700);
-/// How often in a hundred a plan is drawn from those that a producer has not carried out yet.
+/// The percentage of plans that are drawn from those that a producer has not carried out yet.
 const UNTRIED_PERCENT: u64 = 15;
 /// How long a node may hold a produce request.
 const PRODUCE_HELD: Duration = Duration::from_secs(1);
 /// The producer id and epoch of a producer that has none.
 const NOBODY: (i64, i16) = (-1, -1);
 
-/// What is to become of a transaction.
+/// The intended fate of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Plan {
     Commit,
     Abort,
-    /// Another producer takes over the transactional id; this one goes on, and tries to commit.
+    /// Another producer takes over the transactional id. This one continues, and tries to commit.
     Fence,
     /// The producer sleeps beyond the timeout, goes on, and tries to commit.
     Oversleep,
@@ -53,7 +56,7 @@ pub(super) enum Plan {
     Abandon,
 }
 
-/// See the module.
+/// A transactional producer with at most one open transaction.
 #[derive(Debug)]
 pub(super) struct Producer {
     client: Client,
@@ -68,7 +71,7 @@ pub(super) struct Producer {
     sequences: BTreeMap<Key, i32>,
     /// The plans that it has not carried out yet.
     untried: Vec<Plan>,
-    // Of the open transaction:
+    // The following fields describe the open transaction.
     plan: Plan,
     added: BTreeSet<Key>,
     disturbance: Option<Disturbance>,
@@ -110,7 +113,8 @@ impl Producer {
         }
     }
 
-    /// The plan for its next transaction. What it has not done yet comes soon, so that a run with few transactions has all kinds.
+    /// Draws the plan for the next transaction. Untried plans are favoured, so that even a run with
+    /// few transactions has all kinds.
     pub(super) fn draw_plan(&self, rng: &mut Rng) -> Plan {
         if !self.untried.is_empty() && rng.chance(UNTRIED_PERCENT) {
             return self.untried[rng.index(self.untried.len())];
@@ -132,7 +136,8 @@ impl Producer {
         };
         if self.timeout != Some(timeout) {
             self.timeout = None;
-            // It asks to keep its place first (KIP-360), and begins as a new one if that is refused.
+            // Ask to keep the producer id first (KIP-360), and start as a new producer if that is
+            // refused.
             let known = std::mem::replace(&mut self.identity, NOBODY);
             self.identity = match self.init(known, timeout).await {
                 Err(trouble) if trouble.is_fenced() => self.init(NOBODY, timeout).await?,
@@ -168,7 +173,7 @@ impl Producer {
         Ok((told.producer_id.0, told.producer_epoch))
     }
 
-    /// Sends one batch; the offset of its first value.
+    /// Sends one batch, and returns the offset of its first value.
     pub(super) async fn send(&mut self, key: Key, values: &[Value]) -> Result<Offset, Trouble> {
         if self.version == TransactionVersion::One && self.added.insert(key) {
             self.add_partition(key).await?;
@@ -289,7 +294,8 @@ impl Producer {
         told.map(drop)
     }
 
-    /// Does to the transaction what its plan says; something has been sent in it. Only the first call counts.
+    /// Disturbs the transaction as its plan says. The transaction must already have sent something.
+    /// Only the first call has an effect.
     pub(super) async fn disturb(&mut self) -> Result<(), Trouble> {
         match self.plan {
             _ if self.disturbance.is_some() => {}
@@ -307,7 +313,8 @@ impl Producer {
         Ok(())
     }
 
-    /// Ends the transaction as planned if its work has succeeded, and aborts it if not. How its operation ends.
+    /// Ends the transaction as planned if its work has succeeded, and aborts it otherwise. Returns
+    /// the outcome of its operation.
     pub(super) async fn finish(&mut self, work: Result<(), Trouble>) -> (Kind, Vec<Note>) {
         let work = match work {
             Ok(()) => self.disturb().await,
@@ -365,9 +372,10 @@ impl Producer {
         let Err(trouble) = self.end(true).await else {
             return (End::Committed, None);
         };
-        // What one attempt may have done is not undone by the refusal of the next.
+        // If an earlier attempt may have committed, the refusal of a later attempt proves nothing.
         let is_clear = self.client.unclear_count == before;
-        // These two say only that the transaction is in no state to commit; an abort shows that it has not committed.
+        // These two errors say only that the transaction cannot commit in its current state. A
+        // successful abort proves that it has not committed.
         let needs_abort = matches!(
             trouble,
             Trouble::Refused(ResponseError::InvalidTxnState | ResponseError::TransactionAbortable)
@@ -403,7 +411,7 @@ impl Producer {
     }
 }
 
-/// The end of a transaction that has not committed because of this.
+/// The end of a transaction that this error has prevented from committing.
 fn end_by(trouble: &Trouble) -> End {
     if trouble.is_fenced() {
         End::Refused

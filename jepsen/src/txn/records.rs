@@ -1,7 +1,7 @@
-//! Batches of a transaction, and what a `read_committed` consumer makes of the batches that it is sent.
+//! Builds transactional batches, and filters fetched batches as a `read_committed` consumer does.
 //!
-//! Pure. As Kafka's consumers do, a reader trusts the broker: it drops what the list of aborted transactions names, and
-//! takes everything else for committed.
+//! Pure. Like Kafka's consumers, a reader trusts the broker. It drops the records of the listed
+//! aborted transactions, and treats all others as committed.
 
 use std::collections::BTreeSet;
 
@@ -37,8 +37,8 @@ pub(super) fn batch(
     Ok(builder.build()?)
 }
 
-/// The committed records from `from` on, and the position behind the last whole batch. `aborted` holds the first offset and
-/// the producer id of transactions.
+/// The committed records from `from` on, and the position after the last complete batch. `aborted`
+/// holds the first offset and the producer id of each aborted transaction.
 pub(super) fn committed(
     bytes: &[u8],
     mut aborted: Vec<(i64, i64)>,
@@ -50,7 +50,7 @@ pub(super) fn committed(
     let (mut records, mut position) = (Vec::new(), from);
     for batch in Batches::new(bytes) {
         let batch = match batch {
-            // A node may cut the last batch.
+            // A node may truncate the last batch of an answer.
             Err(error) if error.is_truncation() => break,
             batch => batch?,
         };
@@ -115,7 +115,8 @@ mod tests {
             .unwrap()
     }
 
-    /// One batch an offset: a value of a producer, or else a marker that commits if the number is 1.
+    /// Builds a log with one batch per offset. `Ok` is a producer's value, and `Err` is a marker
+    /// that commits if its number is 1.
     fn log(entries: &[(i64, Result<i64, u8>)]) -> Vec<u8> {
         let mut log = Vec::new();
         for (offset, (id, entry)) in (0..).zip(entries) {

@@ -1,4 +1,4 @@
-//! What can be wrong with a history, and what shows it.
+//! The anomalies that a history can have, and the evidence for them.
 
 use serde::{Serialize, Serializer};
 
@@ -13,11 +13,12 @@ pub enum Class {
     LostWrite,
     /// One offset of a key holds two values.
     InconsistentOffsets,
-    /// One value stands at two offsets of a key.
+    /// One value appears at two offsets of a key.
     Duplicate,
     /// Aborted read: an ok operation polled a value whose send failed.
     G1a,
-    /// A transaction polled what it sent itself; with transactions also: anybody did before it asked to commit.
+    /// A transaction polled its own value. In transactional workloads, also any client polled a
+    /// value before its transaction asked to commit.
     PrecommittedRead,
     /// Some values of a transaction were read, and others never.
     TornTransaction,
@@ -25,9 +26,9 @@ pub enum Class {
     G1cWr,
     /// A producer committed after another one had taken over its transactional id.
     FencedCommit,
-    /// A last stable offset is lower than one that was told before.
+    /// A last stable offset is lower than one that was reported before.
     NonmonotonicLso,
-    /// A last stable offset lies behind a record of a transaction that is still open.
+    /// A last stable offset is beyond a record of a transaction that is still open.
     PrematureLso,
     /// In the end, a last stable offset has not reached its log's end: a transaction hangs.
     StuckLso,
@@ -37,7 +38,7 @@ pub enum Class {
     DuplicateCopy,
     /// A copy of a record that the level before does not have.
     PhantomCopy,
-    /// The copies of two records of one partition stand in the opposite order.
+    /// The copies of two records of one partition are in the opposite order.
     ReorderedCopy,
     /// Two committed transactions have consumed the same offset.
     ConsumedTwice,
@@ -49,11 +50,11 @@ pub enum Class {
     LentTwice,
     /// A poll ended before the send of what it returned began.
     FutureRead,
-    /// Within one operation, a poll passes over a value.
+    /// Within one operation, a poll skips a value.
     IntPollSkip,
     /// Within one operation, a poll does not go forward.
     IntNonmonotonicPoll,
-    /// Between two operations of a process, polling passes over a value.
+    /// Between two operations of a process, polling skips a value.
     PollSkip,
     /// Between two operations of a process, polling does not go forward.
     NonmonotonicPoll,
@@ -63,15 +64,15 @@ pub enum Class {
     NonmonotonicSend,
     /// Acknowledged values that no ok operation read: lost, or late.
     Unseen,
-    /// Within one operation, others' values stand between its sends.
+    /// Within one operation, other clients' values lie between its sends.
     IntSendSkip,
     /// A cycle of writes in the order of the logs.
     G0,
     /// A cycle of writes and reads.
     G1c,
-    /// A cycle of writes, and of what one process did in order.
+    /// A cycle of writes and process order.
     G0Process,
-    /// A cycle of writes, reads, and of what one process did in order.
+    /// A cycle of writes, reads and process order.
     G1cProcess,
     /// A cycle of writes and real time.
     G0Realtime,
@@ -158,15 +159,14 @@ impl Serialize for Class {
 pub struct Anomaly {
     /// Its kind.
     pub class: Class,
-    /// Whether the rules of the run let it pass.
+    /// Whether the rules of the run allow it.
     pub allowed: bool,
-    /// What shows it.
     #[serde(flatten)]
     pub evidence: Evidence,
 }
 
 impl Anomaly {
-    /// An anomaly that is not allowed, until the rules are asked.
+    /// Creates an anomaly that counts as not allowed until the rules are applied.
     pub(crate) fn new(class: Class, evidence: Evidence) -> Self {
         Self {
             class,
@@ -176,7 +176,8 @@ impl Anomaly {
     }
 }
 
-/// What shows an anomaly; an operation is named by the index of its end (of its beginning if it never ended).
+/// The evidence for an anomaly. An operation is identified by the index of its end, or of its
+/// beginning if it never ended.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(untagged)]
 pub enum Evidence {
@@ -184,29 +185,29 @@ pub enum Evidence {
     Records {
         /// The key.
         key: Key,
-        /// Where which value was seen.
+        /// The values, each with the offset at which it was seen.
         records: Vec<Sighting>,
-        /// Who sent or saw them.
+        /// The operations that sent or saw them.
         operations: Vec<Index>,
     },
     /// Two values of one key that follow each other in a process and not in the log.
     Pair {
         /// The key.
         key: Key,
-        /// The two, as they followed each other.
+        /// The two values, in the process's order.
         records: [Sighting; 2],
-        /// The two operations, or one if both stand in it.
+        /// The two operations, or only one if it has both values.
         operations: Vec<Index>,
-        /// The rank of the second less that of the first; 1 would be right.
+        /// The rank of the second value minus that of the first. The correct difference is 1.
         delta: i64,
     },
-    /// Offsets of one key that contradict each other, and the operations that told them.
+    /// Offsets of one key that contradict each other, and the operations that reported them.
     Offsets {
         /// The key.
         key: Key,
         /// The offsets.
         offsets: Vec<Offset>,
-        /// Who told them.
+        /// The operations that reported them.
         operations: Vec<Index>,
     },
     /// Each operation must come before the next, and the last before the first.
@@ -219,9 +220,7 @@ pub enum Evidence {
 /// A value at an offset, if one is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Sighting {
-    /// Where.
     pub offset: Option<Offset>,
-    /// What.
     pub value: Value,
 }
 
@@ -238,7 +237,7 @@ pub struct Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Dependency {
-    /// Its value stands before the other's in a log.
+    /// Its value precedes the other operation's value in a log.
     Ww,
     /// The other read its value.
     Wr,

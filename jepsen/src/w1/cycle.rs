@@ -1,8 +1,8 @@
-//! Cycles of dependencies, each by the weakest class that explains it.
+//! Finds cycles of dependencies, and reports each under the weakest class that explains it.
 //!
-//! A class adds dependencies to those before it, so a component that a weaker class has named is not named again. One
-//! cycle stands for its component; the public checker's coarse twins (`PL-1-cycle-exists` and the like) say nothing
-//! more and are left out.
+//! Each class adds dependencies to the earlier ones, so a component that a weaker class has
+//! reported is not reported again. One cycle represents its whole component. The public checker's
+//! coarse duplicates (`PL-1-cycle-exists` and the like) add no information and are left out.
 
 use super::anomaly::{Anomaly, Class, Dependency, Evidence, Step};
 use super::facts::Facts;
@@ -20,7 +20,7 @@ const CLASSES: [(Class, &[Dependency]); 6] = [
     (Class::G1cRealtime, &[Ww, Wr, Realtime]),
 ];
 
-/// All of them.
+/// Finds the cycles of all classes.
 pub(super) fn find(facts: &Facts<'_>) -> Vec<Anomaly> {
     let graph = Graph::build(facts);
     let everything = View {
@@ -30,7 +30,7 @@ pub(super) fn find(facts: &Facts<'_>) -> Vec<Anomaly> {
     };
     let components = scc::components(everything);
     let mut found = Vec::new();
-    // The usual case: nothing goes in circles, and one pass has shown it.
+    // In the usual case there is no cycle, and one pass has shown that.
     if components.is_empty() {
         return found;
     }
@@ -58,7 +58,8 @@ pub(super) fn find(facts: &Facts<'_>) -> Vec<Anomaly> {
     found
 }
 
-/// Cycles of reads alone. Writes may interleave, and so close cycles; reads of committed data can't.
+/// Finds the cycles that consist only of reads. Interleaved writes may form cycles, but reads of
+/// committed data cannot.
 pub(crate) fn of_reads(facts: &Facts<'_>) -> Vec<Anomaly> {
     let graph = Graph::build(facts);
     let view = View {

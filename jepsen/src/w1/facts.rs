@@ -1,7 +1,9 @@
 //! What a history says about each value and each key's log.
 //!
-//! - A value is known by its position in [`Facts::values`]; all references between facts are such positions.
-//! - `first_rank <= last_rank`, both set or none: the ranks of the first and last offset that hold the value.
+//! - A value is identified by its position in [`Facts::values`]. All references between facts are
+//!   such positions.
+//! - `first_rank` and `last_rank` are the ranks of the first and the last offset that hold the
+//!   value. Either both are set or neither is, and `first_rank <= last_rank`.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -29,7 +31,7 @@ pub(crate) struct ValueFacts {
     pub(crate) read_first: Option<usize>,
     pub(crate) first_rank: Option<usize>,
     pub(crate) last_rank: Option<usize>,
-    /// The offset of the last rank; before it is known, where the writer says the value went.
+    /// The offset of the last rank. Until that is known, it is the offset that the writer received.
     pub(crate) offset: Option<Offset>,
 }
 
@@ -46,7 +48,7 @@ impl ValueFacts {
 pub(crate) struct Log {
     /// By offset, then value; each pair once, with the first operation that showed it.
     pub(crate) entries: Vec<Entry>,
-    /// Two values stand at one offset: there is no order to judge by.
+    /// Whether two values share one offset, so that the log has no order to judge by.
     pub(crate) is_conflicted: bool,
 }
 
@@ -59,7 +61,8 @@ pub(crate) struct Entry {
 }
 
 impl<'a> Facts<'a> {
-    /// Three passes: who sent, who polled, and where what must have committed stands.
+    /// Gathers the facts in three passes: the sends, the polls, and the offsets of the sends that
+    /// must have committed.
     pub(crate) fn gather(attempts: &'a [Attempt]) -> Result<Self, Doubt> {
         let mut facts = Self {
             attempts,
@@ -87,7 +90,8 @@ impl<'a> Facts<'a> {
         self.values.get(*self.ids.get(&(key, value))?)
     }
 
-    /// Whether an operation's sends are in the log for good: it said so, or one of them was seen there.
+    /// Whether an operation's sends are permanently in the log, because it succeeded or because one
+    /// of them was read.
     pub(crate) fn is_committed(&self, attempt: &Attempt) -> bool {
         match attempt.outcome {
             Outcome::Ok => true,
@@ -106,7 +110,7 @@ impl<'a> Facts<'a> {
         self.logs.get(&key).is_some_and(|log| !log.is_conflicted)
     }
 
-    /// The rank that stands for a value: its last, as in the public checker.
+    /// The rank of a value. For a duplicate this is the last one, as in the public checker.
     pub(crate) fn rank(&self, key: Key, value: Value) -> Option<usize> {
         self.value(key, value)?.last_rank
     }

@@ -1,9 +1,11 @@
-//! Which operation must come before which.
+//! The dependency graph, which says which operation must come before which.
 //!
-//! - A node is an operation that sends or polls and did not fail, by its position in the history, or a *barrier*.
-//! - Barriers carry real time: each ended operation points to the next barrier, each barrier to the next one and to the
-//!   operations that begin behind it. So A ended before B began exactly if barriers lead from A to B, and the number
-//!   of edges does not grow with the number of clients.
+//! - A node is either a *barrier*, or an operation that sends or polls and did not fail. An
+//!   operation is identified by its position in the history.
+//! - Barriers represent real time. Each ended operation points to the next barrier, and each
+//!   barrier points to the next barrier and to the operations that begin after it. So A ended
+//!   before B began exactly if barriers lead from A to B, and the number of edges does not grow
+//!   with the number of clients.
 
 use std::collections::HashMap;
 
@@ -14,7 +16,7 @@ use crate::history::{Attempt, Outcome};
 /// An operation or a barrier.
 pub(super) type Node = u32;
 
-/// The end of an arrow.
+/// The target of an edge, and its kind of dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Edge {
     pub(super) to: Node,
@@ -49,7 +51,7 @@ impl Graph {
         Some(position(node)).filter(|position| *position < self.operation_count)
     }
 
-    /// The arrows that leave a node.
+    /// The edges that leave a node.
     pub(super) fn edges(&self, from: Node) -> &[Edge] {
         let from = position(from);
         &self.edges[self.starts[from]..self.starts[from + 1]]
@@ -69,7 +71,8 @@ pub(super) fn node(position: usize) -> Node {
     Node::try_from(position).expect("fewer nodes than 2^32")
 }
 
-/// Whether an operation takes part: aborted ones have no place in the order, others' parts are none.
+/// Whether an operation is a node. Failed operations have no place in the order, and neither have
+/// those without sends or polls.
 fn is_node(attempt: &Attempt) -> bool {
     attempt.outcome != Outcome::Fail && !attempt.micro_ops().is_empty()
 }
@@ -87,8 +90,9 @@ impl Builder {
         }
     }
 
-    /// From the writer of each value to the writer of the next. A value at two offsets counts at its last one: its
-    /// own duplicate would close a cycle that says nothing new.
+    /// Adds an edge from the writer of each value to the writer of the next. A value at two offsets
+    /// counts only at its last one, because its own duplicate would close a cycle that adds no
+    /// information.
     fn add_logs(&mut self, facts: &Facts<'_>) {
         for log in facts.logs.values().filter(|log| !log.is_conflicted) {
             let mut before = None;
@@ -142,7 +146,7 @@ impl Builder {
         let mut has_barrier = false;
         for (_, position, is_end) in events(attempts) {
             if is_end {
-                // The barrier behind this end is made when something begins.
+                // The barrier after this end is created when the next operation begins.
                 self.add(position, barrier, Dependency::Realtime);
                 has_end = true;
                 continue;
@@ -183,7 +187,8 @@ fn events(attempts: &[Attempt]) -> Vec<(u64, usize, bool)> {
     let mut events = Vec::new();
     for (position, attempt) in attempts.iter().enumerate().filter(|(_, a)| is_node(a)) {
         events.push((attempt.invoked.index.0, position, false));
-        // What ended without an outcome may take effect later: nothing is known to come after it.
+        // An operation of unknown outcome may take effect later, so nothing is known to come after
+        // it.
         if let Some(end) = attempt.completed.filter(|_| attempt.outcome == Outcome::Ok) {
             events.push((end.index.0, position, true));
         }

@@ -1,9 +1,13 @@
-//! Anomalies of order: what one process polled or sent, against the order of the logs.
+//! Anomalies of order, found by comparing each process's polls and sends with the order of the
+//! logs.
 //!
-//! - Within an operation ("int"), neighbours are compared, whatever its outcome; keys that moved meanwhile are left out.
-//! - Between operations, the first value of an operation is compared with the last of the process's operation before.
-//!   Polls of any outcome are judged against the last *ok* position; sends of failed operations count for nothing.
-//! - An assignment forgets the keys that it drops; a key that it keeps keeps its position, even with a rewind.
+//! - Within an operation ("int"), neighbouring values are compared, whatever its outcome. Keys that
+//!   were rebalanced meanwhile are left out.
+//! - Between operations, the first value of an operation is compared with the last value of the
+//!   process's previous operation. Polls of any outcome are judged against the last *ok* position.
+//!   The sends of failed operations are ignored.
+//! - An assignment forgets the positions of the keys that it drops. A key that stays assigned keeps
+//!   its position, even with a rewind.
 //! - Two values are compared only if both have a rank.
 
 use std::collections::{BTreeMap, HashMap};
@@ -12,7 +16,7 @@ use super::anomaly::{Anomaly, Class, Evidence, Sighting};
 use super::facts::Facts;
 use crate::history::{Action, Attempt, Index, Key, MicroOp, Outcome};
 
-/// All of them.
+/// Finds all anomalies of order.
 pub(super) fn find(facts: &Facts<'_>) -> Vec<Anomaly> {
     let mut processes: HashMap<u64, Positions> = HashMap::new();
     let mut found = Vec::new();
@@ -38,7 +42,8 @@ struct Place {
     operation: Index,
 }
 
-/// The classes of one kind of comparison: `None` where passing over is nobody's concern.
+/// The classes to report for one kind of comparison. `skip` is `None` if skipping a value is not an
+/// anomaly.
 #[derive(Clone, Copy, Debug)]
 struct Names {
     skip: Option<Class>,
@@ -90,7 +95,7 @@ fn judge(
     }
 }
 
-/// What an operation polled of each key that has an order.
+/// The values that an operation polled, for each key that has an order.
 fn polled(facts: &Facts<'_>, attempt: &Attempt) -> BTreeMap<Key, Vec<Place>> {
     let mut by_key: BTreeMap<Key, Vec<Place>> = BTreeMap::new();
     for (key, records) in attempt.polled().filter(|(key, _)| facts.has_order(*key)) {
@@ -107,7 +112,7 @@ fn polled(facts: &Facts<'_>, attempt: &Attempt) -> BTreeMap<Key, Vec<Place>> {
     by_key
 }
 
-/// What an operation sent to each key that has an order.
+/// The values that an operation sent, for each key that has an order.
 fn sent(facts: &Facts<'_>, attempt: &Attempt) -> BTreeMap<Key, Vec<Place>> {
     let mut by_key: BTreeMap<Key, Vec<Place>> = BTreeMap::new();
     for micro_op in attempt.micro_ops() {
@@ -133,7 +138,8 @@ fn neighbours(key: Key, places: &[Place], names: Names, found: &mut Vec<Anomaly>
     }
 }
 
-/// Compares with the position of the process, and moves it on; values without a rank are passed over.
+/// Compares `places` with the process's position, and advances that position if `moves` is set.
+/// Values without a rank are ignored.
 fn follow(
     positions: &mut BTreeMap<Key, Place>,
     key: Key,

@@ -5,7 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use super::anomaly::Dependency;
 use super::graph::{Edge, Graph, Node, node, position};
 
-/// From how many nodes of a component a cycle is searched at most.
+/// The maximum number of a component's nodes from which to search for a cycle.
 const SEARCHES_MAX: usize = 64;
 
 /// How many nodes all searches of a component may visit, unless the first one alone needs more.
@@ -35,7 +35,7 @@ impl View<'_> {
     }
 }
 
-/// A node on Tarjan's stack of calls, with the number of its arrows that were followed.
+/// A node on the call stack of Tarjan's algorithm, with the number of its edges that were followed.
 struct Call {
     node: Node,
     followed: usize,
@@ -148,7 +148,8 @@ pub(super) fn short_cycle(view: View<'_>, component: &[Node]) -> Vec<(Node, Depe
 
 fn ends_of_ways_back(view: View<'_>, component: &[Node]) -> Vec<Node> {
     let is_member = |node: &Node| component.binary_search(node).is_ok();
-    // Barriers have the highest numbers: what leaves them is no way back.
+    // Barriers have the highest numbers, so an edge from a barrier would wrongly look like a way
+    // back.
     let is_operation = |node: &&Node| view.graph.operation(**node).is_some();
     let ways = component.iter().filter(is_operation).flat_map(|from| {
         let edges = view.graph.edges(*from).iter();

@@ -1,4 +1,5 @@
-//! What the corpus does not reach: the graph against a naive one, other rules, doubts, the printed report, and size.
+//! Tests beyond the corpus: the graph against a naive one, other rules, doubts, the printed report,
+//! and large histories.
 
 use std::fmt::Write as _;
 
@@ -70,7 +71,8 @@ fn a_value_that_was_sent_twice_makes_a_history_unjudgeable() {
     assert!(matches!(verdict.doubt, Some(Doubt::SentTwice { .. })));
 }
 
-/// Losing what only the leader acknowledged is allowed; showing it first is not the same as losing it.
+/// With weaker acknowledgements, a lost record is still reported, but does not make the history
+/// invalid.
 #[test]
 fn weaker_acknowledgements_allow_loss_and_nothing_else() {
     let history = lines(&[
@@ -176,7 +178,7 @@ fn scheduled(steps: &[(u64, bool)]) -> History {
     lines(&events)
 }
 
-/// Whether arrows of some kinds lead from one node to another.
+/// Whether edges of the view's kinds lead from one node to another.
 fn leads(view: View<'_>, from: Node, to: Node) -> bool {
     let mut seen = vec![false; view.graph.node_count()];
     let mut waiting = vec![from];
@@ -228,7 +230,7 @@ fn interleaved(order: &[usize]) -> History {
 }
 
 proptest! {
-    /// Barriers say what comparing all pairs says.
+    /// The barriers give the same order as comparing all pairs of operations.
     #[test]
     fn barriers_carry_real_time(steps in schedule()) {
         let history = scheduled(&steps);

@@ -1,4 +1,4 @@
-//! Anomalies of single values: lost, doubled, out of nowhere, read too early.
+//! Anomalies of single values: lost, duplicated, never sent, or read too early.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::anomaly::{Anomaly, Class, Evidence, Sighting};
 use super::facts::{Entry, Facts, Log, ValueFacts};
 use crate::history::{Index, Key, Outcome};
 
-/// All of them.
+/// Finds all anomalies of single values.
 pub(super) fn find(facts: &Facts<'_>) -> Vec<Anomaly> {
     let mut found = Vec::new();
     for (&key, log) in &facts.logs {
@@ -93,8 +93,9 @@ fn duplicates(facts: &Facts<'_>, key: Key, log: &Log) -> Vec<Anomaly> {
         .collect()
 }
 
-/// The bound is the greatest *first* rank that an ok operation read, compared with *last* ranks: a duplicate is
-/// judged in the way that accuses least. Where two values stand at one offset, the one that was not read is lost.
+/// Finds the lost writes. The bound is the greatest *first* rank that an ok operation read, and it
+/// is compared with *last* ranks, so a duplicate gets the most lenient judgement. If two values
+/// share one offset, the one that was not read is lost.
 fn lost(facts: &Facts<'_>, log: &Log) -> Vec<Anomaly> {
     let values = || log.entries.iter().map(|entry| &facts.values[entry.value]);
     let bound = values()
@@ -133,7 +134,7 @@ fn future_read(facts: &Facts<'_>, value: &ValueFacts) -> Option<Anomaly> {
     is_early.then(|| records(facts, Class::FutureRead, value, &[writer, reader]))
 }
 
-/// One anomaly a key, with everything that was acknowledged and never read.
+/// Returns one anomaly per key, with all values that were acknowledged and never read.
 fn unseen(facts: &Facts<'_>) -> Vec<Anomaly> {
     let mut by_key: BTreeMap<Key, Vec<(Sighting, Index)>> = BTreeMap::new();
     for value in facts.values.iter().filter(|value| value.is_unseen(facts)) {
@@ -156,7 +157,7 @@ fn unseen(facts: &Facts<'_>) -> Vec<Anomaly> {
     by_key.into_iter().map(anomaly).collect()
 }
 
-/// The first of its own values that an operation polled, whatever became of it.
+/// Finds the first of its own values that each operation polled, whatever that operation's outcome.
 fn precommitted(facts: &Facts<'_>) -> Vec<Anomaly> {
     let own = |position: usize| {
         let attempt = &facts.attempts[position];

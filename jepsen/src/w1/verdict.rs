@@ -1,4 +1,5 @@
-//! The verdict: what was found, what the rules let pass, and how much the history held.
+//! The verdict: the anomalies that were found, which of them the rules allow, and the size of the
+//! history.
 
 use std::io::{self, Write};
 
@@ -8,10 +9,10 @@ use super::anomaly::{Anomaly, Class};
 use super::facts::Facts;
 use crate::history::{Action, Attempt, Index, Key, MicroOp, Outcome, Value};
 
-/// What a run was promised.
+/// The guarantees that apply to a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
-    /// What the producers waited for.
+    /// The producers' `acks` setting.
     pub acks: Acks,
 }
 
@@ -28,7 +29,7 @@ pub enum Acks {
 }
 
 impl Rules {
-    /// Whether the run may show this.
+    /// Whether the rules allow this class of anomaly.
     fn allow(self, class: Class, uses_groups: bool) -> bool {
         match class {
             // Without isolation of writes, the sends of concurrent clients interleave in any order.
@@ -93,7 +94,7 @@ pub enum Doubt {
         key: Key,
         /// The value.
         value: Value,
-        /// Who sent it.
+        /// The two operations that sent it.
         operations: [Index; 2],
     },
     /// The run was ended before everything was read.
@@ -104,23 +105,23 @@ pub enum Doubt {
     /// No ok operation polled anything.
     #[error("nothing was read")]
     NothingRead,
-    /// The workload is about something that never happened.
+    /// An event that the workload is meant to test never happened.
     #[error("there were no {0}")]
     NotMet(&'static str),
 }
 
-/// How much the history held. `acknowledged`, `ambiguous` and `failed` count values that were sent.
+/// The size of the history. `acknowledged`, `ambiguous` and `failed` count values that were sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Counts {
     /// Operations of clients.
     pub operations: usize,
     /// Keys that were named by a send or a poll.
     pub keys: usize,
-    /// Sent, and said to be there.
+    /// Values whose send was acknowledged.
     pub acknowledged: usize,
-    /// Sent, and nobody knows.
+    /// Values whose send has an unknown outcome.
     pub ambiguous: usize,
-    /// Sent, and said not to be there.
+    /// Values whose send failed.
     pub failed: usize,
     /// Different values that an ok operation polled.
     pub read: usize,
@@ -131,16 +132,16 @@ pub struct Counts {
 /// What a history shows. `Display` prints it for people.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Verdict {
-    /// In a word.
+    /// The overall result.
     pub verdict: Word,
     /// Why it proves nothing, if it does.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub doubt: Option<Doubt>,
-    /// How much there was.
+    /// The size of the history.
     pub counts: Counts,
-    /// Keys with two values at one offset: what needs an order was not judged there.
+    /// The keys with two values at one offset, which the checks that need an order have left out.
     pub keys_without_order: Vec<Key>,
-    /// What was found, by class, then key.
+    /// The anomalies, sorted by class and then by key.
     pub anomalies: Vec<Anomaly>,
 }
 
@@ -183,7 +184,7 @@ impl Verdict {
         }
     }
 
-    /// The verdict on a history that nobody can judge.
+    /// The verdict on a history that cannot be judged.
     pub(super) fn unknown(attempts: &[Attempt], doubt: Doubt) -> Self {
         Self {
             verdict: Word::Unknown,
@@ -197,7 +198,8 @@ impl Verdict {
         }
     }
 
-    /// The verdict on a history that lacks an event, if it does: being valid says too little then.
+    /// Turns a valid verdict into an unknown one if the history lacks `event`, because it then
+    /// proves too little.
     pub(crate) fn lacking(mut self, event: Option<&'static str>) -> Self {
         if let (Word::Valid, Some(event)) = (self.verdict, event) {
             self.verdict = Word::Unknown;
@@ -209,7 +211,7 @@ impl Verdict {
     /// Writes the verdict as one JSON object on several lines.
     ///
     /// # Errors
-    /// What the sink says.
+    /// Writing to the sink failed.
     pub fn write_json<W: Write>(&self, mut sink: W) -> io::Result<()> {
         serde_json::to_writer_pretty(&mut sink, self)?;
         sink.write_all(b"\n")

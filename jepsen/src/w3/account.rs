@@ -1,4 +1,5 @@
-//! What a producer says of a transaction besides its sends and polls: the further fields of the operation's end.
+//! A producer's account of a transaction, apart from its sends and polls. It is stored in further
+//! fields of the operation's end.
 //!
 //! An [`Account`] that is written as notes reads back as itself.
 
@@ -26,14 +27,14 @@ const DISTURBANCES: [(Disturbance, &str); 2] = [
     (Disturbance::Overslept, "overslept"),
 ];
 
-/// See the module.
+/// How one transaction went, as its producer saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
-    /// What the producer spoke.
+    /// The producer's transaction version.
     pub version: TransactionVersion,
     /// How it ended.
     pub end: End,
-    /// What was done to it before it asked to commit.
+    /// The deliberate disturbance before it asked to commit, if there was one.
     pub disturbance: Option<Disturbance>,
     /// How many events the history had when it first asked to commit.
     pub commit_asked: Option<Index>,
@@ -69,7 +70,7 @@ pub enum End {
     Unclear,
 }
 
-/// What happens to an open transaction on purpose.
+/// A deliberate disturbance of an open transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disturbance {
     /// Another producer was given a later epoch of its transactional id.
@@ -116,7 +117,7 @@ impl Account {
         })
     }
 
-    /// As a history holds it.
+    /// Encodes the account as the notes of an operation.
     pub fn notes(&self) -> Vec<Note> {
         let version = match self.version {
             TransactionVersion::One => 1,

@@ -1,7 +1,8 @@
-//! Anomalies of the last stable offset, from what `ListOffsets` told clients.
+//! Anomalies of the last stable offset, found in the answers to `ListOffsets`.
 //!
-//! A deposed leader may tell an old offset, so a look is compared only with those of the same or an earlier leader epoch
-//! that ended before it began. A new leader must not answer until it knows as much as the one before (KIP-207).
+//! A deposed leader may report an old offset, so a *look* (one query) is compared only with looks
+//! of the same or an earlier leader epoch that ended before it began. A new leader must not answer
+//! until it knows as much as its predecessor (KIP-207).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use crate::history::{Action, Attempt, Datum, Index, Key, Name, OFFSETS, Offset, 
 use crate::w1::facts::Facts;
 use crate::w1::{Anomaly, Class, Evidence};
 
-/// What the leader of a key told of its end.
+/// The high watermark and the last stable offset that a key's leader reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Look {
     /// The key.
@@ -24,14 +25,14 @@ pub struct Look {
 }
 
 impl Look {
-    /// The operation that asks, or with a look the one that was told it.
+    /// The action for the history: the request if `look` is `None`, and otherwise its answer.
     pub fn action(look: Option<Self>) -> Action {
         let numbers =
             |look: Self| Datum::of_naturals([look.key.0, look.epoch, look.end.0, look.stable.0]);
         Action::Other(Name::literal(OFFSETS), look.map_or(Datum::Nil, numbers))
     }
 
-    /// Whether all transactions have ended that were open when it began.
+    /// Whether all transactions that were open at the start of the look have ended.
     pub fn is_settled(self) -> bool {
         self.stable >= self.end
     }
@@ -58,7 +59,7 @@ struct Timed {
     ended: Index,
 }
 
-/// All of them.
+/// Finds all anomalies of the last stable offset.
 pub(super) fn find(
     facts: &Facts<'_>,
     accounts: &[Option<Account>],
@@ -100,7 +101,8 @@ fn anomaly(class: Class, key: Key, offsets: Vec<Offset>, operations: Vec<Index>)
     Anomaly::new(class, evidence)
 }
 
-/// A key whose offsets nobody was told is not shown to have moved on either.
+/// Checks that a key's last look is settled. A key without any look also counts as stuck, because
+/// nothing shows that it advanced.
 fn stuck(key: Key, last: Option<&Timed>) -> Option<Anomaly> {
     let (offsets, operations) = match last {
         Some(last) if last.look.is_settled() => return None,
@@ -139,13 +141,15 @@ fn nonmonotonic(looks: &[Timed]) -> Vec<Anomaly> {
     found
 }
 
-/// Leaves the looks that told more than all that ended before them, in the order of their ends.
+/// Keeps only the looks that reported a higher last stable offset than all that ended before them,
+/// in the order of their ends.
 fn keep_the_rises(looks: &mut Vec<Timed>) {
     looks.sort_unstable_by_key(|timed| timed.ended);
     looks.dedup_by(|later, kept| later.look.stable <= kept.look.stable);
 }
 
-/// Only a transaction that committed is known to have been open until it asked to: any other may have timed out.
+/// Finds a last stable offset that passed an open transaction. Only a committed transaction is
+/// known to have been open until it asked to commit, because any other may have timed out.
 fn premature(
     rises: &BTreeMap<Key, Vec<Timed>>,
     attempt: &Attempt,

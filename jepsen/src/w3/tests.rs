@@ -11,7 +11,7 @@ use crate::w1::{Doubt, Word};
 pub(crate) type Entry = (u64, u64, i64);
 pub(crate) type Ending = (TransactionVersion, End, Option<Disturbance>);
 
-/// Where the transactions write that make a history say something.
+/// The key for the extra transactions that make a history conclusive.
 const ASIDE: u64 = 9;
 
 /// A history while it is written. Each operation has a process of its own, so no order of a process is judged.
@@ -29,7 +29,7 @@ pub(crate) struct Open {
 }
 
 impl Story {
-    /// Has a transaction with each of these endings.
+    /// A history with one transaction for each of these endings.
     pub(crate) fn with(endings: &[Ending]) -> Self {
         let mut story = Self::default();
         let mut committed = Vec::new();
@@ -127,7 +127,7 @@ impl Story {
         self.state(look(key, epoch, end, stable));
     }
 
-    /// As a file gives it back.
+    /// The history after a round trip through both file formats.
     pub(crate) fn history(&self) -> History {
         let [edn, json] = [Format::Edn, Format::JsonLines].map(|format| {
             let mut writer = Writer::new(Vec::new(), format);
@@ -144,7 +144,7 @@ impl Story {
         edn
     }
 
-    /// What is wrong once keys 0 and 1 have settled.
+    /// The classes that make the history invalid, once keys 0 and 1 have settled.
     fn wrong(mut self) -> Vec<&'static str> {
         self.look(0, 9, 100, 100);
         self.look(1, 9, 100, 100);
@@ -260,7 +260,7 @@ fn a_read_may_come_before_the_answer_to_a_commit_but_not_before_the_request() {
     }
 }
 
-/// C3. No value is missing that was acknowledged, so the log workload finds nothing here.
+/// C3. No acknowledged value is missing, so the log workload finds nothing here.
 #[test]
 fn a_torn_transaction_is_found() {
     let mut story = story();

@@ -13,7 +13,8 @@ const NOTHING: [&str; 0] = [];
 /// A transaction of the last level: the origins that it writes, what it has consumed, and its end.
 type Copy = (&'static [i64], Range<u64>, End);
 
-/// Key 0 has the values 1, 2 and 3, key 1 their copies, and key 2 what `copies` write. All is read that was not aborted.
+/// Key 0 has the values 1, 2 and 3, key 1 has their copies, and key 2 has the values that `copies`
+/// write. Everything that was not aborted is read.
 fn story(endings: &[Ending], copies: &[Copy]) -> Story {
     let mut story = Story::with(endings);
     story.state(Levels((0..3).map(|key| vec![Key(key)]).collect()).action());

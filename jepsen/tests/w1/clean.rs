@@ -1,7 +1,8 @@
-//! The clean history: a small simulated cluster and its clients, in which nothing goes wrong for good.
+//! The clean history: a small simulated cluster and its clients, without any anomaly.
 //!
-//! - Two lanes run interleaved. *Extras* do random things on keys 0 to 3; the *stage* does what [`stage`] says, step by
-//!   step, on keys 10 to 14. Mutations edit the stage, so what they break is known.
+//! - Two lanes run interleaved. *Extras* do random things on keys 0 to 3. The *stage* follows the
+//!   steps of [`stage`] on keys 10 to 14. Mutations edit only the stage, so their effects are
+//!   known.
 //! - An operation takes effect when it ends, so the history is strictly serializable.
 //! - Markers and aborted records take offsets that nobody polls; key 3 begins at a high offset, as after retention.
 
@@ -27,13 +28,13 @@ const POLLED_MAX: usize = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Ok,
-    /// Done, but the offset was not told.
+    /// Done, but the answer had no offset.
     OkWithoutOffset,
     /// Refused, or the transaction was aborted.
     Fail,
-    /// Done, and nobody told.
+    /// Done, but the client got no answer.
     InfoDone,
-    /// Not done, and nobody told.
+    /// Not done, and the client got no answer.
     InfoLost,
 }
 
@@ -49,7 +50,7 @@ enum Act {
     Fault(&'static str),
 }
 
-/// A step of a lane. `Begin` and `End` are the halves of `Do`, for what overlaps.
+/// A step of a lane. `Begin` and `End` are the two halves of `Do`, for operations that overlap.
 #[derive(Clone, Debug)]
 enum Step {
     Do(u64, Act),
@@ -78,7 +79,7 @@ pub(crate) fn history() -> (Vec<Operation>, [u64; 2]) {
     (world.operations, readers)
 }
 
-/// What happens on keys 10 to 14, with the offsets and values that come of it.
+/// The steps on keys 10 to 14. The comments give the resulting values and offsets.
 fn stage() -> Vec<Step> {
     use Fate::{Fail, InfoDone, InfoLost, Ok, OkWithoutOffset};
     let sender = |keys: &[u64], fate| Step::Do(SENDER, Act::Send(keys.to_vec(), fate));
@@ -179,7 +180,7 @@ struct Thread {
     process: u64,
     /// The next offset of each key that it consumes.
     positions: BTreeMap<Key, u64>,
-    /// What a new process has to assign before it can poll.
+    /// The keys that a new process has to assign before it can poll.
     wanted: Vec<u64>,
     open: Option<(Act, Action)>,
 }
@@ -318,7 +319,7 @@ impl World {
         }
     }
 
-    /// The micro-operations with what a client learns of their offsets.
+    /// Appends the sends, and returns the micro-operations with the offsets that the client learns.
     fn append(&mut self, micro_ops: Vec<MicroOp>, fate: Fate, is_txn: bool) -> Vec<MicroOp> {
         let mut done = Vec::new();
         for micro_op in micro_ops {
@@ -337,7 +338,8 @@ impl World {
                 // The marker.
                 log.slots.push(None);
             }
-            // Inside a transaction sends are answered before its end is, whatever that is.
+            // Inside a transaction, each send is answered before the transaction ends, whatever its
+            // outcome.
             let is_told = fate == Fate::Ok || is_txn;
             let offset = is_told.then_some(at);
             done.push(MicroOp::Send { key, offset, value });

@@ -1,7 +1,9 @@
-//! The checker of the log workload against a corpus: one clean history, and what breaks in it, each by its name.
+//! Tests the checker of the log workload against a corpus: one clean history, and named mutations
+//! of it.
 //!
-//! `corpus/NAME.edn` is a history, `corpus/NAME.json` the verdict that it deserves: both come from the program here,
-//! none of it from the checker. `OTTLA_REGENERATE=1 cargo test -p ottla-jepsen --test w1` writes them anew.
+//! `corpus/NAME.edn` is a history, and `corpus/NAME.json` is its expected verdict. This test
+//! program generates both, without using the checker.
+//! `OTTLA_REGENERATE=1 cargo test -p ottla-jepsen --test w1` writes them anew.
 
 #![allow(
     clippy::unwrap_used,
@@ -54,7 +56,7 @@ fn json(verdict: &Verdict) -> String {
     String::from_utf8(text).unwrap()
 }
 
-/// The corpus as it should stand, by file name.
+/// The expected contents of the corpus, by file name.
 fn files() -> Vec<(String, String)> {
     let both = |(name, story): (&str, Story)| {
         [
@@ -65,7 +67,7 @@ fn files() -> Vec<(String, String)> {
     stories().into_iter().flat_map(both).collect()
 }
 
-/// Before any test reads the corpus, it is written if that was asked for.
+/// Rewrites the corpus before any test reads it, if `OTTLA_REGENERATE` is set.
 fn regenerate_if_asked() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -137,7 +139,7 @@ fn the_corpus_shows_each_anomaly_and_one_clean_history() {
     assert!(stories[0].1.verdict().anomalies.is_empty());
 }
 
-/// Edits that look bad and are not: what they would be called stands beside them.
+/// These edits look like anomalies but are not. Each one's name says what it could be mistaken for.
 #[test]
 fn the_checker_does_not_accuse_the_innocent() {
     let edits: [Mutation; 4] = [

@@ -1,7 +1,8 @@
-//! A history under the knife: edits of the clean one, and what a checker has to say of each.
+//! A history that the tests edit, starting from the clean one, together with the verdict that a
+//! checker must give.
 //!
-//! What is expected is written down by hand or found by a plain walk over the operations; nothing here asks the
-//! checker. An operation's position is its index, and stays so after every edit.
+//! The expected anomalies are written by hand or found by a plain walk over the operations, never
+//! by the checker. An operation's position is its index, also after every edit.
 
 use ottla_jepsen::history::{Action, Index, Key, Kind, MicroOp, Offset, Operation, Process};
 use ottla_jepsen::history::{Record, Value};
@@ -12,7 +13,7 @@ use crate::clean;
 mod edit;
 mod expect;
 
-/// A history and the verdict that it deserves.
+/// A history and its expected verdict.
 pub(crate) struct Story {
     pub(crate) operations: Vec<Operation>,
     /// The processes that read everything at the end.
@@ -75,13 +76,13 @@ impl Story {
         position(before.rev().find(|o| o.process == *process).unwrap())
     }
 
-    /// Where a value was polled.
+    /// The record as some poll returned it, with its offset.
     fn place(&self, key: u64, value: i64) -> Option<Record> {
         let polled = self.operations.iter().flat_map(|o| records_of(o, key));
         polled.copied().find(|record| record.value.0 == value)
     }
 
-    /// Where its sender says a value is.
+    /// The offset that the value's sender received.
     fn told(&self, key: u64, value: i64) -> Option<Offset> {
         let end = &self.operations[self.sent(key, value)];
         micro_ops(end).iter().find_map(|micro_op| match micro_op {

@@ -1,7 +1,7 @@
-//! The metadata as the quorum has committed it, made from the logs of all nodes, and checked on the way.
+//! The committed metadata, rebuilt from the logs of all nodes and checked entry by entry.
 //!
-//! Pure. Q1: all nodes commit the same entry at an index. Q2: a term has one leader. Each entry is a right
-//! [decision](crate::decisions).
+//! Pure. Q1: all nodes commit the same entry at an index. Q2: a term has one leader. Each entry
+//! must be a valid [decision](crate::decisions).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::fault::shared::TOPIC;
 /// A partition of the log workload, and a broker.
 pub(super) type Replica = (i32, BrokerId);
 
-/// See the module.
+/// The metadata image, and the facts needed to check further entries.
 #[derive(Debug, Default)]
 pub(super) struct Metadata {
     pub(super) image: MetadataImage,
@@ -28,12 +28,13 @@ pub(super) struct Metadata {
     waiting: BTreeMap<u64, Payload>,
     /// The quorum's leader by term.
     leaders: BTreeMap<u64, u64>,
-    /// The replicas in an ISR or ELR, and the index from which on they have been there without a break.
+    /// The replicas in an ISR or ELR, each with the index since which it has been there without a
+    /// break.
     pub(super) eligible_since: BTreeMap<Replica, u64>,
 }
 
 impl Metadata {
-    /// Takes in what a node's log says.
+    /// Records a fact from a node's log. Fails if it contradicts an earlier fact.
     pub(super) fn learn(&mut self, fact: Fact) -> Result<(), String> {
         match fact {
             Fact::Leader { term, node } => match self.leaders.insert(term, node) {

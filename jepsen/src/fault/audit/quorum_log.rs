@@ -1,7 +1,7 @@
 //! Follows one node's copy of the quorum's log on its disk, while the node writes it.
 //!
-//! A power cut or a new disk may take away frames that were read. So each look begins with the frame that was read last, and
-//! if that is not there any more, the log is read again from its start.
+//! A power cut or a new disk may remove frames that were already read. Each read therefore starts
+//! at the last frame read. If that frame is gone, the log is read again from its start.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,10 +12,10 @@ use ottla_raft::inspect::{self, Frame, Item, Payload};
 
 use crate::fault::replicas::segments;
 
-/// Bytes that are read at first; more if a frame reaches beyond them.
+/// The size of the first read. More is read if a frame extends beyond it.
 const READ_BYTES: u64 = 8 << 10;
 
-/// What a node's log says for good.
+/// A fact in a node's log that can never change again.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Fact {
     /// An entry is committed.
@@ -40,7 +40,8 @@ pub(super) struct QuorumLog {
 }
 
 impl QuorumLog {
-    /// Reads what is new. `None`: the files are being replaced, and `end` says nothing.
+    /// Reads the new frames. Returns `None` while the files are being replaced, and `end` is then
+    /// meaningless.
     pub(super) fn read(&mut self, dir: &Path, facts: &mut Vec<Fact>) -> Option<()> {
         let read = self.read_on(dir, facts);
         if read.is_none() {
@@ -89,12 +90,12 @@ impl QuorumLog {
                 self.open.split_off(&from.0);
                 self.end = self.end.min(from.0);
             }
-            // A snapshot has taken their place: they need not be the entries that were committed.
+            // A snapshot has replaced these entries, so they may differ from the committed ones.
             Item::Purge(last) => self.open = self.open.split_off(&(last.0 + 1)),
             Item::Committed(last) => {
                 let open = self.open.split_off(&(last.0 + 1));
                 let committed = std::mem::replace(&mut self.open, open);
-                // Without the last one it is a snapshot that is committed, as above.
+                // If the entry at `last` is missing, the commit refers to a snapshot, as above.
                 if committed.contains_key(&last.0) {
                     let fact = |(index, (term, payload))| Fact::Entry {
                         index,
@@ -126,7 +127,7 @@ fn frames(path: &Path, from: u64) -> Option<Vec<Frame>> {
     file.seek(SeekFrom::Start(from)).ok()?;
     let mut bytes = Vec::new();
     let mut wanted = READ_BYTES;
-    // Behind the last frame a segment has megabytes of zeros.
+    // A segment has megabytes of zeros after its last frame.
     while (&file).take(wanted).read_to_end(&mut bytes).ok()? > 0 && !bytes.ends_with(&[0; 1024]) {
         wanted *= 2;
     }

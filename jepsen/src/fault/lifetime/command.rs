@@ -68,7 +68,7 @@ impl Shell {
         }
     }
 
-    /// Runs a command in the lifetime's directory, and kills it after so many seconds.
+    /// Runs a command in the lifetime's directory, and kills it after `seconds`.
     pub(super) fn run(&self, title: String, command: &mut Command, seconds: u32) -> Result<Reply> {
         let (mut output, mut errors) = (tempfile::tempfile()?, tempfile::tempfile()?);
         command

@@ -1,5 +1,5 @@
-//! The ledger knows what clients and the operator were told, and judges what they see later. It does no I/O, and uses no code of
-//! the product.
+//! The ledger records the answers that clients and the operator received, and judges what they see
+//! later. It does no I/O, and uses no code of the product.
 //!
 //! Everything is a [`Fact`] that is true, false or uncertain, and the ledger keeps each fact's history. A restore, a recovery and a
 //! forced promotion all take a cluster back to some moment within a known period, so one rule covers them: a fact that was the same
@@ -133,7 +133,7 @@ pub(super) struct Entry {
     pub(super) topic: Topic,
     pub(super) partition: i32,
     pub(super) record: Record,
-    /// It is known once the record has been acknowledged or read.
+    /// Known once the record has been acknowledged or read.
     pub(super) offset: Option<i64>,
     pub(super) is_transactional: bool,
     /// The last audit before the record was sent. A node may have used any setting that the topic has had since then.
@@ -163,7 +163,7 @@ pub(super) struct Ledger {
     entries: Vec<Entry>,
     /// The id of each schema that was sent, once it has been acknowledged or listed.
     schema_ids: Vec<Option<i32>>,
-    /// The transactions whose commit was requested, and that nothing has been allowed to split.
+    /// The transactions whose commit was requested, except those that are allowed to be split.
     transactions: Vec<Transaction>,
     /// The topics of which a fault may have destroyed every copy.
     pub(super) endangered: BTreeSet<Topic>,
@@ -222,7 +222,8 @@ impl Ledger {
             && self.rewound_at.get(topic).is_none_or(|at| *at <= tick)
     }
 
-    /// Books a record before it is sent. A transactional one must stay invisible until its producer asks to commit.
+    /// Registers a record before it is sent. A transactional record must stay invisible until its
+    /// producer asks to commit.
     pub(super) fn send(
         &mut self,
         topic: Topic,
@@ -299,7 +300,8 @@ impl Ledger {
         self.detach(|entry| entry.topic == topic);
     }
 
-    /// Books a trim. `left` is `No` if the command has succeeded, and `Maybe` if its outcome is unknown.
+    /// Records a trim. `left` is `No` if the command succeeded, and `Maybe` if its outcome is
+    /// unknown.
     pub(super) fn remove(
         &mut self,
         topic: Topic,
@@ -324,7 +326,8 @@ impl Ledger {
         });
     }
 
-    /// The product has named these offsets as lost. That excuses them only after a fault that permits the loss.
+    /// Notes that ottla has reported these offsets as lost. The ledger accepts the loss only after
+    /// a fault that permits it.
     pub(super) fn name_lost(&mut self, topic: Topic, partition: i32, offsets: &Range<i64>) {
         if self.endangered.contains(topic) {
             self.remove(topic, partition, offsets, Truth::Maybe);
@@ -402,8 +405,9 @@ impl Ledger {
         )))
     }
 
-    /// A record that a consumer has received must stay, even if its producer never got an answer. An uncertain one that was
-    /// in the log and is now missing must stay away, unless the replicas may differ about it.
+    /// Resolves uncertain records after a read. A record that a consumer has received must stay,
+    /// even if its producer never got an answer. An uncertain record that was in the log and is now
+    /// missing must not return, unless the replicas may disagree about it.
     pub(super) fn confirm(&mut self, log: &Log) {
         for (offset, record) in &log.records {
             self.entries[record.id].offset = Some(*offset);
@@ -423,7 +427,8 @@ impl Ledger {
         }
     }
 
-    /// Whether records of the topic may ever have gone without a command.
+    /// Whether the topic may ever have lost records without a command, through a fault, compaction
+    /// or retention.
     pub(super) fn may_shrink(&self, topic: Topic) -> bool {
         self.endangered.contains(topic)
             || [Fact::Compacted(topic), Fact::ShortRetention(topic)]

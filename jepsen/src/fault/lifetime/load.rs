@@ -1,4 +1,5 @@
-//! The clients that write records and register schemas while faults and actions happen, and book every request in the ledger.
+//! The clients that write records and register schemas during faults and actions. They record every
+//! request in the ledger.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,7 +65,7 @@ impl Writer {
         })
     }
 
-    /// Takes a new epoch, which aborts the transaction that is open. Returns the coordinator too.
+    /// Takes a new producer epoch, which aborts any open transaction. Also returns the coordinator.
     pub(super) fn begin(&mut self) -> Result<(i32, Producer)> {
         let node = self
             .client
@@ -86,7 +87,7 @@ impl Writer {
 
     /// Writes to two partitions, and then commits, aborts or leaves the transaction open.
     fn transact(&mut self) -> Result<()> {
-        // A lost partition with one replica would hold the markers of all transactions up.
+        // A lost partition with one replica would block the markers of all transactions.
         let topics: Vec<_> = self
             .topics
             .keys()

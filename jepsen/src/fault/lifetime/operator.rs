@@ -40,7 +40,7 @@ use mirrors::Mirror;
 use sites::Site;
 use snapshots::Snapshot;
 
-/// The seconds within which a cluster without faults has to do what it is asked for.
+/// The time in seconds within which a cluster without faults must complete a request.
 pub(super) const PATIENCE: u32 = 90;
 
 #[derive(Debug)]
@@ -330,8 +330,9 @@ impl<'a> Operator<'a> {
         pick(choices, &mut self.rng).context("there is nothing to choose from")
     }
 
-    /// Runs commands that give facts these values. After a failure, the facts stay uncertain. Nothing changes them again before the
-    /// next audit, because the failed command may still take effect.
+    /// Runs commands that set facts to these values. After a failure, the facts stay uncertain. No
+    /// step changes them again before the next audit, because the failed command may still take
+    /// effect.
     fn change(&self, facts: &[(Fact, bool)], commands: &[String]) -> Result<bool> {
         if facts
             .iter()

@@ -1,4 +1,5 @@
-//! Which features, faults and actions have met.
+//! Tracks which pairs of features, faults and actions have *met*, meaning that they were tested
+//! together.
 //!
 //! A feature meets everything in its lifetime, and two actions meet if they occur in the same lifetime. A fault meets only the steps
 //! that begin after it and before the next audit. A step that was skipped, or whose command failed, meets nothing.

@@ -145,7 +145,8 @@ impl Kind {
         matches!(self, Self::PowerCut | Self::Blackout | Self::FullDisk)
     }
 
-    /// Whether the step may come before the upgrade. The others would only find the known faults of the older release.
+    /// Whether the step may come before the upgrade. The other steps would only find the known bugs
+    /// of the older release.
     pub(super) const fn suits_an_older_release(self) -> bool {
         matches!(
             self,
@@ -164,7 +165,7 @@ impl Kind {
         )
     }
 
-    /// The step needs one of these features, if there are any.
+    /// The step needs at least one of these features, unless the list is empty.
     const fn needs(self) -> &'static [Feature] {
         match self {
             Self::CutLink
@@ -199,7 +200,8 @@ impl Kind {
     /// The share of the seeds that use this step, among those that have its features.
     const fn percent(self) -> u64 {
         match self {
-            // Many faults of mirrors show only after a switch, or only in what has changed since one.
+            // Many bugs of mirrors show only after a switch, or only in changes made since a
+            // switch.
             Self::Switch => 80,
             Self::AddPartition | Self::DeleteUser => 60,
             // A step that needs a feature is possible in fewer seeds, so more of those keep it.
@@ -209,7 +211,8 @@ impl Kind {
         }
     }
 
-    /// Whether the action is drawn twice as often as others, because it finds faults only in a sequence of several steps.
+    /// Whether the action is drawn twice as often as others, because it finds bugs only in a
+    /// sequence of several steps.
     const fn is_favoured(self) -> bool {
         matches!(
             self,
@@ -217,7 +220,7 @@ impl Kind {
         )
     }
 
-    /// The action without which this one has nothing to work on.
+    /// The action that must come first, or this one has nothing to work on.
     const fn follows(self) -> Option<Self> {
         match self {
             Self::UndeleteTopic => Some(Self::DeleteTopic),
@@ -418,7 +421,7 @@ mod tests {
         assert_eq!(Vec::from_iter(kinds), Kind::value_variants());
     }
 
-    /// Each of these sequences has shown a fault of mirrors that the lifetime once missed.
+    /// Each of these sequences exposes a bug of mirrors that other sequences miss.
     #[test]
     fn one_seed_in_twenty_has_each_of_the_telling_sequences() {
         let plans: Vec<_> = (0..1000).map(Plan::draw).collect();

@@ -85,7 +85,7 @@ impl Readers {
         Ok(())
     }
 
-    /// Takes jobs from the queue until it has had every record of this log.
+    /// Takes jobs from the queue until the worker has received every record of this log.
     pub(super) fn work(
         &mut self,
         client: &mut Client,

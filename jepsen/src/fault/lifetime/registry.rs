@@ -44,7 +44,7 @@ fn recognize(answer: &Value) -> Option<usize> {
 }
 
 impl Client {
-    /// Registers a new schema through the next node, and books it.
+    /// Registers a new schema through the next node, and records it in the ledger.
     pub(super) fn register(&mut self, ledger: &Mutex<Ledger>) -> Result<()> {
         let serial = ledger.lock().send_schema();
         let target = format!("/subjects/{}/versions", subject(serial));

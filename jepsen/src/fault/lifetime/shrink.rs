@@ -2,8 +2,10 @@
 
 use super::plan::Plan;
 
-/// `failing` runs up to `width` plans, and returns the part that was played of each one that failed in the same way. It returns
-/// `None` when the time is over. The result is always a plan that has been seen to fail.
+/// Returns the shortest plan found that has been seen to fail.
+///
+/// `failing` runs up to `width` plans. For each plan that failed in the same way, it returns the
+/// part that was played. It returns `None` when the time is over.
 pub(super) fn shrink(
     mut plan: Plan,
     width: usize,

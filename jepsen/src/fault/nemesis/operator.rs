@@ -1,7 +1,8 @@
-//! The steps that an operator takes, in the order of docs/cluster.md, docs/upgrade.md and docs/moving.md: moves, upgrades, nodes that join
-//! and leave.
+//! The operator's steps: moves, upgrades, and nodes that join and leave. They follow the order
+//! given in docs/cluster.md, docs/upgrade.md and docs/moving.md.
 //!
-//! A run may end between any two steps. Mending therefore finishes whatever was begun, from the cluster's state.
+//! A run may end between any two steps. The `Mend` step therefore inspects the cluster's state and
+//! finishes any procedure that was started.
 
 use anyhow::{Result, ensure};
 use ottla::clock;
@@ -14,11 +15,11 @@ use crate::fault::scenario::met;
 use crate::fault::shared::TOPIC;
 use crate::history::Datum;
 
-/// What a node writes when an older release can open its metadata.
+/// The text that a node logs once an older release can open its metadata.
 const WRITTEN_ANEW: &str = "form of the lower feature level";
 
 impl Nemesis {
-    /// Moves every partition. If nobody does it now, nothing moves.
+    /// Moves every partition to random nodes. The request is not retried if it fails.
     pub(super) async fn move_partitions(&mut self) {
         if self.homes.is_empty() {
             let view = self.shared.view.borrow();
@@ -114,7 +115,7 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Restarts every node with the spare one among its peers, and starts that.
+    /// Restarts every node with the spare node among its peers, and then starts the spare node.
     pub(super) async fn grow(&mut self) -> Result<()> {
         let spare = self.cluster.borrow().spare()?;
         self.cluster.borrow_mut().is_grown = true;
@@ -133,7 +134,7 @@ impl Nemesis {
             .await;
     }
 
-    /// Lets a decommissioned node leave and join again, then takes the spare one out.
+    /// Lets a decommissioned node leave and join again, then removes the spare node.
     pub(super) async fn shrink(&mut self) -> Result<()> {
         if !self.cluster.borrow().is_grown {
             return Ok(());
@@ -187,7 +188,7 @@ impl Nemesis {
         self.start(id).await
     }
 
-    /// Starts a node and waits until the cluster is whole, also after the clients have ended.
+    /// Starts a node and waits until all replicas are in sync, even if the clients have finished.
     async fn start(&self, id: i32) -> Result<()> {
         self.record("start", numbers(&[id]));
         self.cluster.borrow_mut().start_node(id)?;

@@ -1,6 +1,8 @@
-//! One network namespace per node, all behind one bridge; nftables rules of the receiver drop a sender's packets.
+//! One network namespace per node, all behind one bridge. To cut a link, nftables rules at the
+//! receiver drop the sender's packets.
 //!
-//! Names hold the id of this process and a serial number. Whatever is made is told to the guard at once, and removed by it.
+//! Names contain this process's id and a serial number. Each resource is reported to the guard as
+//! soon as it is created, and the guard removes it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -20,13 +22,13 @@ use crate::fault::scenario::met;
 /// Where every node listens in its own namespace.
 pub(super) const CLIENTS_PORT: u16 = 9092;
 pub(super) const QUORUM_PORT: u16 = 9093;
-/// How many networks are tried before all seem taken.
+/// The number of subnets to try before concluding that none is free.
 const NETWORK_TRIES: u32 = 64;
-/// The queue of packets that are held up: its class, how fast it is worked off, and how many it holds.
+/// The queue for delayed packets: its class, its rate and its capacity.
 const NARROW: &str = "1:2";
 const NARROW_RATE: &str = "100kbit";
 const NARROW_PACKETS: &str = "100";
-/// The last number of the address that clients have.
+/// The last byte of the clients' IP address.
 const CLIENTS: u8 = 1;
 
 #[derive(Debug)]
@@ -34,7 +36,8 @@ pub(super) struct Namespaces {
     tag: String,
     network: [u8; 3],
     nodes: Vec<i32>,
-    /// Whether packets are lost, and whether they are held up, until links are mended.
+    /// Whether rules that drop packets, and rules that delay them, have been added since the links
+    /// were last healed.
     loses: Cell<bool>,
     delays: Cell<bool>,
     met: RefCell<BTreeMap<&'static str, u64>>,
@@ -45,7 +48,7 @@ fn runs(program: &str, arguments: &[&str]) -> bool {
     tried.is_ok_and(|output| output.status.success())
 }
 
-/// Why packets can't be held up, if they can't.
+/// Returns the reason why packets cannot be delayed on this machine, if there is one.
 pub(in crate::fault) fn obstacle_to_delays() -> Option<&'static str> {
     let root = ["--net", "tc", "qdisc", "add", "dev", "lo"];
     let is_possible = runs(
@@ -55,7 +58,7 @@ pub(in crate::fault) fn obstacle_to_delays() -> Option<&'static str> {
     (!is_possible).then_some("this kernel has no HTB queues, or there is no tc (Debian: iproute2)")
 }
 
-/// Why this process can't make namespaces and rules, if it can't.
+/// Returns the reason why this process cannot create namespaces and rules, if there is one.
 pub(super) fn obstacle() -> Option<&'static str> {
     if !rustix::process::geteuid().is_root() {
         Some("only root may make network namespaces")
@@ -63,7 +66,7 @@ pub(super) fn obstacle() -> Option<&'static str> {
         Some("there is no ip (Debian: iproute2)")
     } else if !runs("nft", &["--version"]) {
         Some("there is no nft (Debian: nftables)")
-    // A namespace without a name ends with its process.
+    // An unnamed namespace disappears when its process exits.
     } else if !runs(
         "unshare",
         &["--net", "nft", "add", "table", "inet", "ottla"],
@@ -108,7 +111,7 @@ impl Namespaces {
 
     pub(super) fn command(&self, node: i32, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("ip");
-        // `ip` becomes the program: the process id is the node's.
+        // `ip` execs the program, so the child's process id is the node's.
         command
             .args(["netns", "exec", &self.namespace(node)])
             .arg(program);
@@ -130,7 +133,8 @@ impl Namespaces {
         self.nft(to, &rule(self.address(from), &lost))
     }
 
-    /// What the sender gives the priority of the narrow queue waits there while the rest goes past it.
+    /// Delays a share of the packets. The sender's rule puts them into the narrow queue, where they
+    /// wait while the other packets overtake them.
     pub(super) fn delay(&self, from: i32, to: i32, percent: u8) -> Result<()> {
         self.delays.set(true);
         let to = self.address(to);
@@ -185,18 +189,18 @@ impl Namespaces {
             }
             self.nft(*node, "flush table inet ottla\n")?;
             if delays {
-                // What still waits there would come seconds later.
+                // Discard the queued packets, which would otherwise arrive seconds later.
                 self.tc(*node, &format!("qdisc del dev eth0 parent {NARROW}"))?;
                 self.add_packet_limit(*node)?;
             }
             Ok(())
         };
-        // One that fails must not leave the others cut.
+        // A failure on one node must not leave the other nodes cut off.
         let healed: Vec<_> = self.nodes.iter().map(heal).collect();
         healed.into_iter().collect()
     }
 
-    /// Counts what the rules of a node have done.
+    /// Adds the packet counters of a node's rules to the run's events.
     fn count_packets(&self, node: i32) -> Result<()> {
         let listed = self
             .command(node, "nft")
@@ -216,7 +220,8 @@ impl Namespaces {
         guard.made(&Made::Namespace(namespace.clone()))?;
         let peer = ["peer", "name", "eth0", "netns", &namespace];
         ip(&[&["link", "add", &link, "type", "veth"], &peer[..]].concat())?;
-        // It would go with its namespace, but sockets that nobody answers keep that for minutes.
+        // The link would disappear with its namespace, but sockets whose peers do not answer keep
+        // the namespace alive for minutes.
         guard.made(&Made::Link(link.clone()))?;
         ip(&["link", "set", &link, "master", &bridge, "up"])?;
         let address = format!("{}/24", self.address(node));
@@ -235,7 +240,7 @@ impl Namespaces {
         Ok(())
     }
 
-    /// A queue for packets that are to come late. Without a rule that sends them there it is not used.
+    /// Adds the queue for delayed packets. It stays unused until a rule sends packets to it.
     fn add_narrow_queue(&self, node: i32) -> Result<()> {
         self.tc(node, "qdisc add dev eth0 root handle 1: htb default 0")?;
         let class = format!("class add dev eth0 parent 1: classid {NARROW} htb rate {NARROW_RATE}");
@@ -243,7 +248,7 @@ impl Namespaces {
         self.add_packet_limit(node)
     }
 
-    /// How many packets the narrow queue holds.
+    /// Limits the number of packets in the narrow queue.
     fn add_packet_limit(&self, node: i32) -> Result<()> {
         let limit =
             format!("qdisc add dev eth0 parent {NARROW} handle 2: pfifo limit {NARROW_PACKETS}");
@@ -294,7 +299,7 @@ impl Namespaces {
     }
 }
 
-/// What a rule has done with how many packets.
+/// Parses a listed rule into its event (lost or late packets) and its packet count.
 fn counted(rule: &str) -> Option<(&'static str, u64)> {
     let (_, count) = rule.split_once("counter packets ")?;
     let count = count.split(' ').next()?.parse().ok()?;
@@ -306,7 +311,8 @@ fn counted(rule: &str) -> Option<(&'static str, u64)> {
     Some((event, count))
 }
 
-/// What picks so many packets in a hundred. A comparison that is always true is refused.
+/// The nftables expression that matches `percent` percent of the packets. It is empty for 100,
+/// because nft rejects a comparison that is always true.
 fn some(percent: u8) -> String {
     if percent < 100 {
         format!("numgen random mod 100 < {percent}")
@@ -315,18 +321,18 @@ fn some(percent: u8) -> String {
     }
 }
 
-/// Nothing comes from a sender's port, or from the sender to this port.
+/// The rules that drop a sender's packets if their source or destination port is `port`.
 fn between(from: Ipv4Addr, port: u16) -> String {
     let drop = |end| rule(from, &format!("tcp {end} {port} drop"));
     drop("sport") + &drop("dport")
 }
 
-/// What happens to packets of one sender.
+/// The rule that applies `verdict` to the packets of one sender.
 fn rule(from: Ipv4Addr, verdict: &str) -> String {
     format!("add rule inet ottla input ip saddr {from} {verdict}\n")
 }
 
-/// A /24 that no route of this host speaks of.
+/// Finds a /24 subnet that appears in no route of this host.
 fn free_network() -> Result<[u8; 3]> {
     let routes = Command::new("ip").args(["-4", "route"]).output();
     let routes = routes.context("run ip; is it installed?")?.stdout;

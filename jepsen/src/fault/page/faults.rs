@@ -1,21 +1,21 @@
-//! What was done to the cluster, as bars: each from the step that did it to the one that ended it.
+//! Draws each fault as a bar, from the step that caused it to the step that ended it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::history::Datum;
 
-/// Something that lasted.
+/// A fault or a state that lasted for some time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Bar {
-    /// How it looks.
+    /// The CSS class.
     pub(super) class: String,
     pub(super) what: String,
     pub(super) from: Duration,
     pub(super) to: Duration,
 }
 
-/// What a bar is about: a lane, and the kind of fault.
+/// Identifies a bar by its lane and its kind of fault.
 type Subject = (usize, &'static str);
 
 /// One lane for the scenarios, one for each node, one for links, and one for problems if there are any.

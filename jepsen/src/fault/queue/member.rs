@@ -34,7 +34,7 @@ const FINAL_RECORDS_MAX: u64 = 200;
 pub(in crate::fault) struct Member {
     shared: Rc<Shared>,
     rng: Rng,
-    /// Its number is that of the current process.
+    /// The thread's `number` is that of the member's current process.
     thread: Thread,
     id: String,
     epoch: i32,
@@ -146,9 +146,9 @@ impl Member {
                 *self = Self::new(Rc::clone(&self.shared), self.thread, self.rng.fork());
                 return false;
             }
-            // Its locks expire.
+            // The member stalls until its locks expire.
             3..8 => sleep(LOCK * 11 / 10).await,
-            // It works for longer than one lock lasts, but renews in time.
+            // The member works for longer than one lock lasts, but renews in time.
             8..16 => {
                 sleep(LOCK * 3 / 10).await;
                 let renewals = loan
@@ -195,7 +195,8 @@ impl Member {
         let trouble = session.acknowledge(key, &all).await.err();
         let kind = match &trouble {
             None => Kind::Ok,
-            // A leader that has loaded the state anew calls offsets invalid if it has not lent them yet.
+            // A leader that has reloaded the state rejects offsets as invalid if it has not lent
+            // them yet.
             Some(Trouble::Refused(ErrorCode::InvalidRecordState | ErrorCode::InvalidRequest)) => {
                 Kind::Fail
             }

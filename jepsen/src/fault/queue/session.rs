@@ -49,7 +49,8 @@ impl Session {
         })
     }
 
-    /// With `is_strict`, the node splits batches to keep to `records`.
+    /// Borrows records of `key`. With `is_strict`, the node splits batches so that it lends no more
+    /// than `records`.
     pub(super) async fn borrow(
         &mut self,
         key: Key,

@@ -1,6 +1,7 @@
 //! One cell of the sweep: give a node its role and its fault, watch the writes and the cluster's health, cure it, and read everything.
 //!
-//! Nothing is read before the cure, so the checker takes an acknowledged record for lost unless the final reads return it.
+//! Nothing is read before the cure, so the checker counts an acknowledged record as lost unless the
+//! final reads return it.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +33,8 @@ use crate::w1::Word;
 
 /// The longest time for which a partition may acknowledge nothing.
 const STALL_MAX: Duration = Duration::from_secs(15);
-/// Health is first asked after more than a broker's session, so that a passing report does not count.
+/// The delay before the first health check. It exceeds a broker's session, so that a transient
+/// report does not count.
 const SETTLED_AFTER: Duration = Duration::from_secs(12);
 const NAMED_WITHIN: Duration = Duration::from_secs(30);
 /// The limit for each step before the fault and after the cure. A slow broker stays sidelined for 30 s.

@@ -1,4 +1,4 @@
-//! A map as an operation: every field is looked at, and what does not fit is named.
+//! Decodes a map into an operation. Every field is validated, and an error names the invalid field.
 
 use super::{KINDS, Problem, UNJUDGED};
 use crate::history::{ACKNOWLEDGE, BORROW, DEAD_LETTERS, LEVELS, OFFSETS, Record, Value, Verb};
@@ -210,7 +210,7 @@ fn sent_in(datum: &Datum) -> Option<(Option<Offset>, Value)> {
     }
 }
 
-/// Records by key; a key that stands twice would hide records, so it is refused.
+/// Decodes the records by key. A repeated key is rejected, because it would hide records.
 fn polled_in(entries: &[(Datum, Datum)]) -> Option<Vec<(Key, Vec<Record>)>> {
     let mut polled: Vec<(Key, Vec<Record>)> = Vec::with_capacity(entries.len());
     for (key, records) in entries {

@@ -1,4 +1,4 @@
-//! An operation as a map.
+//! Encodes an operation as a map.
 
 use super::{KINDS, Spelling};
 use crate::history::{Action, Datum, Key, Kind, MicroOp, Note, Operation, Process, Record, Verb};
@@ -78,7 +78,7 @@ fn encode_micro_op(micro_op: &MicroOp, kind: Kind, spelling: Spelling) -> Datum 
             let value = Datum::Int(value.0);
             let sent = match (offset, kind) {
                 (Some(offset), _) => Datum::Vector(vec![number(offset.0), value]),
-                // Acknowledged, and the offset was not told.
+                // Acknowledged, but without an offset.
                 (None, Kind::Ok) => Datum::Vector(vec![Datum::Nil, value]),
                 (None, _) => value,
             };

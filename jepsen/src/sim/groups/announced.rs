@@ -1,8 +1,10 @@
-//! What coordinators announce, against what the committed log says.
+//! Checks the coordinators' announcements against the committed log.
 //!
-//! - An answer that names a generation or an epoch may be given once that is committed, and says what it is: nobody begins
-//!   what a move of the coordinator could take back. That holds for a coordinator that is none any more as well.
-//! - One that is the coordinator tells what the log said when it was asked, or since.
+//! - An answer may name a generation or an epoch only once that is committed, and must match the
+//!   committed record. No member then acts on something that a move of the coordinator could undo.
+//!   This also holds for a deposed coordinator.
+//! - The current coordinator must answer with a state that the log had when the request arrived, or
+//!   later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,12 +21,12 @@ use super::assignment::{Named, assigned};
 use super::topics::Topics;
 use crate::sim::check::Violation;
 
-/// What the log said of something, from a step on each.
+/// The successive values of one key in the log, each with the step at which it was committed.
 #[derive(Clone, Debug)]
 struct Said<T>(Vec<(u64, Option<T>)>);
 
 impl<T> Said<T> {
-    /// Everything, or what it said at that step and since.
+    /// The value at `step` and all later values, or every value if `step` is `None`.
     fn since(&self, step: Option<u64>) -> impl Iterator<Item = &T> {
         let first = step.map_or(0, |step| {
             let before = self.0.partition_point(|(at, _)| *at < step);
@@ -41,7 +43,7 @@ impl<T> Default for Said<T> {
     }
 }
 
-/// What the log said of all groups.
+/// The committed generations and member epochs of all groups.
 #[derive(Debug, Default)]
 pub(super) struct Announced {
     /// Generations, each with the group's incarnation.
@@ -49,7 +51,7 @@ pub(super) struct Announced {
     consumer: BTreeMap<(GroupId, MemberId), Said<ConsumerCurrentValue>>,
 }
 
-/// Where an assignment comes from that a member of the classic protocol is told.
+/// The origin of an assignment that a member of the classic protocol receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
     /// A classic generation, in that incarnation of the group.
@@ -64,7 +66,7 @@ fn broken(group: &GroupId, told: &impl std::fmt::Debug) -> Violation {
 }
 
 impl Announced {
-    /// Takes in a record of the committed log.
+    /// Applies a record of the committed log.
     pub(super) fn apply(&mut self, step: u64, incarnation: u64, record: &Record) {
         let group = record.group.clone();
         match &record.fact {
@@ -86,7 +88,8 @@ impl Announced {
         }
     }
 
-    /// A member is told that it is in a generation. `since`: who tells it is the coordinator, and was asked then.
+    /// Checks the answer to a join. `since` is the step of the request, or `None` if a deposed
+    /// coordinator answered it.
     pub(super) fn joined(
         &self,
         join: &Join,
@@ -102,7 +105,7 @@ impl Announced {
             .ok_or_else(|| broken(&join.group, joined))
     }
 
-    /// A member is told what it reads in its generation.
+    /// Checks the assignment that a member receives for its generation.
     pub(super) fn synced(
         &self,
         sync: &Sync,
@@ -132,14 +135,14 @@ impl Announced {
             .ok_or_else(|| broken(group, &(by, told)))
     }
 
-    /// A member of the new protocol is told its epoch, and what it reads perhaps.
+    /// Checks the epoch, and any assignment, that a member of the new protocol receives.
     pub(super) fn heard(
         &self,
         heartbeat: &ConsumerHeartbeat,
         heard: &ConsumerHeard,
         since: Option<u64>,
     ) -> Result<(), Violation> {
-        // Who leaves for good has no epoch any more.
+        // A member that leaves permanently has no epoch any more.
         if heard.epoch == -1 {
             return Ok(());
         }
@@ -173,7 +176,8 @@ impl Announced {
     }
 }
 
-/// Whether who joined is in that generation, leads it if it is told so, and is told of everybody in it if of anybody.
+/// Whether the answer matches this generation. The member must be in it, and must be its leader if
+/// the answer says so. A list of members must be either empty or complete.
 fn is_of(joined: &Joined, value: &ClassicValue) -> bool {
     let leads = joined.leader == joined.member;
     let told: BTreeSet<_> = joined.members.iter().map(told_of).collect();
@@ -198,7 +202,8 @@ fn there_of(member: &ClassicMemberValue) -> Of<'_> {
     (&member.member, instance, &member.subscription)
 }
 
-/// Whether names are what a member has, but for topics that are no more.
+/// Whether the partitions in `told` match those in `has`. Partitions of deleted topics may be
+/// missing.
 fn is_told(has: &Partitions, told: &Named, topics: &Topics) -> bool {
     let has = has.iter().flat_map(|(topic, indexes)| {
         let is_there = topics.image.topics().by_id(*topic).is_some();
@@ -320,12 +325,13 @@ mod tests {
         let is_good = |joined, since| log.joined(&join(), &joined, since).is_ok();
         assert!(is_good(joined(2, "m", "m", &["m", "n"]), Some(10)));
         assert!(is_good(joined(2, "n", "m", &[]), Some(10)));
-        // Not committed, not in it, not its leader, not all that are in it.
+        // Wrong: an uncommitted generation, a non-member, a false leader, an incomplete member
+        // list.
         assert!(!is_good(joined(3, "m", "m", &["m", "n"]), None));
         assert!(!is_good(joined(1, "n", "m", &[]), None));
         assert!(!is_good(joined(2, "n", "n", &[]), None));
         assert!(!is_good(joined(2, "m", "m", &["m"]), None));
-        // Over when the question came.
+        // The current coordinator may not announce a generation that had ended before the request.
         assert!(is_good(joined(1, "m", "m", &["m"]), None));
         assert!(is_good(joined(1, "m", "m", &["m"]), Some(9)));
         assert!(!is_good(joined(1, "m", "m", &["m"]), Some(10)));

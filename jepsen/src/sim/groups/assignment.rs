@@ -1,4 +1,4 @@
-//! What consumers say to each other in the classic protocol, and what their leader assigns.
+//! The subscriptions and assignments of the classic protocol, and the group leader's assignor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use ottla::wire::versioned;
 
 use crate::rng::Rng;
 
-/// Partitions of topics that are there.
+/// Partitions by topic id.
 pub(super) type Owned = BTreeSet<(TopicId, PartitionIndex)>;
 /// Partitions by the names of their topics.
 pub(super) type Named = BTreeSet<(Arc<str>, i32)>;
@@ -39,7 +39,7 @@ fn by_topic(named: &Named) -> BTreeMap<&str, Vec<i32>> {
     topics
 }
 
-/// What a member says of itself. One that is not cooperative has nothing when it joins.
+/// Encodes a member's subscription. A member that is not cooperative owns nothing when it joins.
 pub(super) fn subscription(
     topics: &BTreeSet<Arc<str>>,
     owned: &Named,
@@ -62,7 +62,7 @@ pub(super) fn subscription(
     versioned::encode(&said, version).unwrap_or_default()
 }
 
-/// What the bytes of an assignment say.
+/// Decodes an assignment.
 pub(super) fn assigned(bytes: &[u8]) -> Named {
     let said = versioned::decode_known_part::<ConsumerProtocolAssignment<'_>>(bytes);
     let topics = said
@@ -77,8 +77,8 @@ pub(super) fn assigned(bytes: &[u8]) -> Named {
     partitions.collect()
 }
 
-/// What a leader assigns: each partition to one of those that want it; a cooperative one gives nobody what another one
-/// says that it has.
+/// The leader's assignor, which gives each partition to one of its subscribers. A cooperative
+/// assignor never assigns a partition that another member claims to own.
 pub(super) fn assign(
     members: &[JoinedMember],
     image: &MetadataImage,

@@ -1,5 +1,5 @@
-//! A log as a cleaner may have left it on whichever replica is read: it comes by in its own time, and never as far as what is
-//! not committed.
+//! Models the effect of the cleaner on whichever replica's log is loaded. The cleaner may have
+//! reached any point, but never the uncommitted records.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,16 @@ use ottla::coordinator::group::record::Record;
 use super::log::Log;
 use crate::rng::Rng;
 
-/// What is left of a log.
+/// The records that remain of a log after cleaning.
 #[derive(Debug)]
 pub(super) struct Left<'l> {
     pub(super) records: Vec<&'l Record>,
-    /// How many records are gone, tombstones among them.
+    /// The number of removed records. `tombstones_gone` counts the expired tombstones among them.
     pub(super) gone: usize,
     pub(super) tombstones_gone: usize,
 }
 
-/// Any of the logs that a cleaner may have left.
+/// Picks a random one of the logs that a cleaner may have left.
 pub(super) fn any<'l>(log: &'l Log, committed: usize, rng: &mut Rng) -> Left<'l> {
     let cleaned = if rng.chance(25) {
         committed
@@ -28,8 +28,8 @@ pub(super) fn any<'l>(log: &'l Log, committed: usize, rng: &mut Rng) -> Left<'l>
     clean(log, cleaned, forgotten)
 }
 
-/// Of the first `cleaned` batches the last record of each key is left. Of those, the tombstones in the first `forgotten`
-/// batches have been there for their time, and are not left either.
+/// Keeps only the last record of each key in the first `cleaned` batches. The tombstones in the
+/// first `forgotten` batches have expired, and are removed too.
 pub(super) fn clean(log: &Log, cleaned: usize, forgotten: usize) -> Left<'_> {
     let mut last = BTreeMap::new();
     for (position, batch) in log.iter().take(cleaned).enumerate() {

@@ -1,7 +1,9 @@
-//! A client: what it thinks that it is, and what it asks next.
+//! A simulated client: its view of its own membership, and its next request.
 //!
-//! - It has one question at a time. An answer that it does not wait for any more does not reach it.
-//! - Before it joins as an eager member, and whenever it is told that it is none, it has given up what it read.
+//! - It has one request in flight at a time. An answer that it has stopped waiting for does not
+//!   reach it.
+//! - It gives up its partitions before it joins as an eager member, and whenever it learns that it
+//!   is not a member.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,14 +21,14 @@ use super::assignment::{self, Owned};
 use super::topics::{NAMES, Topics};
 use crate::rng::Rng;
 
-/// Where a client is.
+/// A client's phase in its group's protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// It is to join.
+    /// It has to join.
     Joining,
-    /// It has joined a classic generation; for its leader, with everybody in it.
+    /// It has joined a classic generation. Only the leader has the list of members.
     Syncing(Vec<JoinedMember>),
-    /// It reads.
+    /// It has its assignment and is consuming.
     In,
 }
 
@@ -46,25 +48,27 @@ pub(super) struct Client {
     pub(super) is_up: bool,
     pub(super) silent_until: u64,
     pub(super) member: MemberId,
-    /// Its generation or member epoch; -1: none.
+    /// Its generation or member epoch, or -1 if it has none.
     pub(super) epoch: i32,
     pub(super) phase: Phase,
     topics: BTreeSet<Arc<str>>,
     pattern: Option<Arc<str>>,
     session: Duration,
-    /// What it reads.
+    /// The partitions that it consumes.
     pub(super) owned: Owned,
-    /// That part of it that a consumer group has told it to.
+    /// The part of `owned` that a consumer group has certainly assigned to it.
     pub(super) certified: Owned,
-    /// What it was told last.
+    /// The last assignment that it received.
     pub(super) told: Owned,
-    /// The consumer group's coordinator told it so, and no zombie.
+    /// Whether that assignment came from the consumer group's current coordinator, not from a
+    /// zombie.
     pub(super) is_told_for_certain: bool,
-    /// Its last answer may have been lost.
+    /// Whether its next heartbeat must carry its full state, for example because the last answer
+    /// may have been lost.
     pub(super) must_tell_all: bool,
     pub(super) waiting: Option<AskId>,
     last: Option<Request>,
-    /// Who it was before.
+    /// Its previous identity.
     pub(super) former: Option<Identity>,
     names: u64,
 }
@@ -128,7 +132,7 @@ impl Client {
         self.topics.insert(Arc::from("b"));
         self.pattern = match rng.below(100) {
             0..=14 => Some(Arc::from("[ab]")),
-            // None that is valid.
+            // An invalid pattern.
             15..=17 => Some(Arc::from("[")),
             _ => None,
         };
@@ -140,7 +144,7 @@ impl Client {
         MemberId::from(format!("c{}-{}", self.number, self.names))
     }
 
-    /// The process is no more.
+    /// Simulates a crash of the client's process.
     pub(super) fn crash(&mut self) {
         self.lose();
         self.former = Some(self.identity());
@@ -152,7 +156,7 @@ impl Client {
         self.silent_until = 0;
     }
 
-    /// It reads nothing any more.
+    /// Gives up all partitions.
     pub(super) fn lose(&mut self) {
         self.owned.clear();
         self.certified.clear();
@@ -160,7 +164,7 @@ impl Client {
         self.must_tell_all = true;
     }
 
-    /// It is nobody, and joins anew.
+    /// Gives up the membership, so that the client joins again as a new member.
     pub(super) fn join_anew(&mut self) {
         self.lose();
         self.former = Some(self.identity());
@@ -176,7 +180,7 @@ impl Client {
         self.must_tell_all = true;
     }
 
-    /// It reads what it was told and nothing else.
+    /// Gives up the partitions that are not in its last assignment.
     pub(super) fn revoke(&mut self) {
         let told = &self.told;
         self.owned.retain(|one| told.contains(one));
@@ -191,7 +195,7 @@ impl Client {
         }
     }
 
-    /// What it asks next; nothing while it waits, is away or rests.
+    /// Builds the client's next request, and remembers it so that it can be repeated.
     pub(super) fn next(&mut self, rng: &mut Rng, topics: &Topics, operation: &mut u64) -> Request {
         let request = match self.phase.clone() {
             Phase::Joining if self.speaks_new => self.heartbeat(0, rng),
@@ -303,7 +307,7 @@ impl Client {
         let tells_all = is_joining || self.must_tell_all;
         let tells_owned = tells_all || rng.chance(60);
         self.must_tell_all = false;
-        // An empty pattern takes an earlier one back.
+        // An empty pattern clears an earlier one.
         let pattern = self.pattern.clone().unwrap_or_else(|| Arc::from(""));
         Request::ConsumerHeartbeat(ConsumerHeartbeat {
             group: self.group.clone(),
@@ -322,7 +326,8 @@ impl Client {
         })
     }
 
-    /// It says goodbye, and is down; static members of the new protocol come back, most of them.
+    /// Stops the client, and returns its request to leave if it is a member. Most static members of
+    /// the new protocol leave only temporarily.
     pub(super) fn leave(&mut self, rng: &mut Rng) -> Option<Request> {
         let by = self.identity();
         let is_member = by.generation >= 0;
@@ -349,19 +354,20 @@ impl Client {
         is_member.then_some(request)
     }
 
-    /// Its question once more; a commit has its number once.
+    /// Repeats the last request. A commit is never repeated, because each commit's number must be
+    /// unique.
     pub(super) fn again(&mut self) -> Option<Request> {
         let mut request = self.last.clone()?;
         match &mut request {
             Request::CommitOffsets(_) => return None,
-            // The node has a new name for whoever comes without one.
+            // The node generates a new member id for every join that comes without one.
             Request::Join(join) => join.new_member = self.new_name(),
             _ => {}
         }
         Some(request)
     }
 
-    /// What it would ask if it were still who it was.
+    /// Builds a request under the client's former identity.
     pub(super) fn late(
         &self,
         rng: &mut Rng,
@@ -386,7 +392,7 @@ impl Client {
     }
 }
 
-/// A partition to commit for: one of these, mostly.
+/// Picks a partition to commit for: one of `owned`, or any partition if there is none.
 pub(super) fn commit_of(rng: &mut Rng, owned: &Owned, image: &MetadataImage) -> TopicPartition {
     let named: Vec<_> = assignment::named(owned, image).into_iter().collect();
     let own = named.get(rng.index(named.len())).cloned();
@@ -402,7 +408,7 @@ pub(super) fn commit_of(rng: &mut Rng, owned: &Owned, image: &MetadataImage) -> 
     TopicPartition { topic, partition }
 }
 
-/// A commit; its number is its offset.
+/// Builds a commit whose offset is its operation number.
 pub(super) fn commit(
     group: &GroupId,
     by: Identity,

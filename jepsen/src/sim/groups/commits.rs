@@ -1,6 +1,8 @@
-//! C2: what was committed, acknowledged, deleted or too old, and what a fetch may tell.
+//! C2: tracks which offsets were committed, acknowledged, deleted or expired, and checks the
+//! results of offset fetches.
 //!
-//! Every operation has a number, and the offset that is committed is the number of its commit: what is greater is later.
+//! Every operation has a number, and each commit uses its own number as the offset. A greater
+//! offset is therefore a later commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +15,7 @@ use crate::sim::check::Violation;
 /// An offset's group and partition.
 pub(super) type Key = (GroupId, TopicPartition);
 
-/// What the committed log said about an offset, from a step on.
+/// The value of an offset in the committed log, from `step` on.
 #[derive(Clone, Debug)]
 struct Said {
     step: u64,
@@ -23,15 +25,16 @@ struct Said {
 #[derive(Clone, Debug, Default)]
 struct Offset {
     said: Vec<Said>,
-    /// What the log says now.
+    /// The current value in the committed log.
     value: Option<OffsetValue>,
     /// The last commit that was acknowledged.
     acknowledged: u64,
     /// The last operation that may have deleted it.
     deleted: u64,
-    /// The last commit that the log let go, and was allowed to.
+    /// The last commit that the log has legitimately dropped.
     gone: u64,
-    /// The last operation that deleted its topic. Earlier commits are hidden from then on, even before the log lets them go.
+    /// The last operation that deleted its topic. Earlier commits are hidden from then on, even
+    /// before the log drops them.
     topic_deleted: u64,
 }
 
@@ -39,13 +42,13 @@ struct Offset {
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     offsets: BTreeMap<Key, Offset>,
-    /// Refused for certain.
+    /// The commits that were definitely refused.
     refused: BTreeSet<u64>,
-    /// In the log, and committed.
+    /// The commits that are in the committed log.
     written: BTreeSet<u64>,
 }
 
-/// What a fetch has to reach: as things were when it was asked.
+/// The lower bound for the result of a fetch: the state at the time of its request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Floor {
     step: u64,
@@ -65,12 +68,13 @@ fn number(offset: i64) -> u64 {
 }
 
 impl Commits {
-    /// A commit is asked for.
+    /// Notes that a commit for this key was requested.
     pub(super) fn asked(&mut self, key: Key) {
         self.offsets.entry(key).or_default();
     }
 
-    /// The log says so. What it lets go an operation has deleted, or it was allowed to expire.
+    /// Records a committed value. The log may drop an offset only if an operation deleted it or it
+    /// was allowed to expire.
     pub(super) fn said(
         &mut self,
         step: u64,
@@ -126,7 +130,7 @@ impl Commits {
         Ok(())
     }
 
-    /// The operation may delete these.
+    /// Notes that `operation` may delete the selected offsets.
     pub(super) fn may_delete(&mut self, operation: u64, is_concerned: impl Fn(&Key) -> bool) {
         let offsets = self.offsets.iter_mut();
         for (_, offset) in offsets.filter(|(key, _)| is_concerned(key)) {
@@ -134,7 +138,7 @@ impl Commits {
         }
     }
 
-    /// The operation has deleted the topic of these.
+    /// Notes that `operation` has deleted the topic of the selected offsets.
     pub(super) fn topic_deleted(&mut self, operation: u64, is_concerned: impl Fn(&Key) -> bool) {
         let offsets = self.offsets.iter_mut();
         for (_, offset) in offsets.filter(|(key, _)| is_concerned(key)) {
@@ -143,7 +147,7 @@ impl Commits {
         }
     }
 
-    /// The offsets of a group that the log ever spoke of, or that were acknowledged.
+    /// The keys of a group's offsets that were ever in the log or acknowledged.
     pub(super) fn keys(&self, group: &GroupId) -> Vec<Key> {
         let keys = self.offsets.keys();
         keys.filter(|key| key.0 == *group).cloned().collect()
@@ -157,7 +161,7 @@ impl Commits {
         }
     }
 
-    /// A fetch that was asked at `floor` is told this.
+    /// Checks the result of a fetch that was requested at `floor`.
     pub(super) fn fetched(
         &self,
         key: &Key,
@@ -176,7 +180,7 @@ impl Commits {
             let text = format!("nothing is fetched after {acknowledged} was acknowledged");
             return Err(broken(key, &text));
         }
-        // What the log said when the question came, and everything since.
+        // The answer must match the log's value at the time of the request, or a later value.
         let before = offset.said.iter().rev().find(|said| said.step < floor.step);
         let before = before.and_then(|said| said.commit);
         let since = offset.said.iter().rev();

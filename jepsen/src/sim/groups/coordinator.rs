@@ -1,4 +1,5 @@
-//! One coordinator, as `coordinator::partition` has it on the node: from the load over the answers to its end.
+//! One coordinator, from loading its log to resigning. It models the node's
+//! `coordinator::partition`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,38 +16,39 @@ use super::log::{Batch, Log};
 use crate::rng::Rng;
 use crate::sim::check::Violation;
 
-/// How long a shard is left alone that was thrown away.
+/// The pause between discarding a shard and loading it again.
 const BROKEN_MILLIS: u64 = 100;
 
 #[derive(Debug)]
 enum State {
-    /// The log is read, and not all of it is known to be committed.
+    /// The log has been loaded, but not all of it is known to be committed.
     Settling(Box<Shard>),
     Serving(Box<Shard>),
-    /// Until then, nobody is answered; then the log is read again.
+    /// The coordinator serves no requests until this time, and then loads the log again.
     Broken(MonoMillis),
 }
 
-/// A coordinator, its log, and who waits for it.
+/// A coordinator, its log, and its pending requests.
 #[derive(Debug)]
 pub(super) struct Coordinator {
-    /// Which one: they ascend.
+    /// The coordinator's number. Each successor has a higher one.
     pub(super) life: u64,
     pub(super) log: Log,
     /// How many batches are committed, as far as it knows.
     pub(super) committed: usize,
-    /// How its log is cleaned meanwhile.
+    /// Decides how its log has been cleaned at each load.
     rng: Rng,
     state: State,
     queue: VecDeque<(BatchId, Arc<Batch>)>,
-    /// With the refusal that each would get.
+    /// The pending requests, each with the response that would refuse it.
     asked: BTreeMap<AskId, Response>,
     actions: Vec<Action>,
-    /// What it said, for whoever takes it.
+    /// The answers that the world has not collected yet.
     pub(super) answers: Vec<(AskId, Response)>,
-    /// What it decided to write, for whoever takes it.
+    /// The batches that it decided to write, until the world collects them.
     pub(super) decided: Vec<Arc<Batch>>,
-    /// How many records, and how many tombstones, had been cleaned away when the log was read, for whoever takes it.
+    /// For each load, the numbers of records and of tombstones that cleaning had removed, until the
+    /// world collects them.
     pub(super) loads: Vec<(usize, usize)>,
 }
 
@@ -69,7 +71,7 @@ impl Coordinator {
         coordinator
     }
 
-    /// Reads the log, or what is left of it.
+    /// Loads the log, as a cleaner may have left it.
     fn load(&mut self) {
         let left = clean::any(&self.log, self.committed, &mut self.rng);
         self.loads.push((left.gone, left.tombstones_gone));
@@ -87,12 +89,12 @@ impl Coordinator {
         !self.asked.is_empty()
     }
 
-    /// Whether it has the question and has not answered it.
+    /// Whether this request is pending at this coordinator.
     pub(super) fn is_asked(&self, ask: AskId) -> bool {
         self.asked.contains_key(&ask)
     }
 
-    /// Nothing is decided that is not in the log.
+    /// Whether the coordinator is serving and has appended every batch that it decided.
     pub(super) fn is_written(&self) -> bool {
         self.queue.is_empty() && self.shard().is_some()
     }
@@ -124,7 +126,7 @@ impl Coordinator {
         self.act(cx)
     }
 
-    /// Sees to what is due; nothing is afterwards.
+    /// Handles everything that is due, and checks that nothing is due afterwards.
     pub(super) fn tick(&mut self, cx: &Cx<'_>) -> Result<(), Violation> {
         if let State::Broken(until) = self.state
             && until <= cx.now
@@ -156,7 +158,7 @@ impl Coordinator {
         self.act(cx)
     }
 
-    /// The next batch is in the log; whether there was one.
+    /// Appends the next queued batch to the log. Returns whether there was one.
     pub(super) fn append(&mut self, cx: &Cx<'_>) -> Result<bool, Violation> {
         let Some((id, batch)) = self.queue.pop_front() else {
             return Ok(false);
@@ -166,7 +168,8 @@ impl Coordinator {
         Ok(true)
     }
 
-    /// The log takes nothing: the groups are again what it says. Whether there was anything to take.
+    /// Makes the queued appends fail, so that the groups are reloaded from the log. Returns whether
+    /// any append was queued.
     pub(super) fn refuse_appends(&mut self, now: MonoMillis) -> bool {
         if self.queue.is_empty() {
             return false;
@@ -183,7 +186,7 @@ impl Coordinator {
         self.event(cx, Event::Committed(self.log.end(count)))
     }
 
-    /// It coordinates no more; who waits is told.
+    /// Resigns, and refuses all pending requests.
     pub(super) fn end(&mut self) {
         self.unload(&GroupError::NotCoordinator);
         self.state = State::Broken(MonoMillis::MAX);
@@ -225,7 +228,7 @@ impl Coordinator {
     }
 }
 
-/// What a log comes to.
+/// Builds a shard by replaying a log.
 pub(super) fn replayed(log: &Left<'_>) -> Shard {
     let mut shard = Shard::default();
     for record in &log.records {

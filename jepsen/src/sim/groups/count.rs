@@ -1,4 +1,4 @@
-//! What has to have happened in enough histories.
+//! The events that must occur if enough histories are run.
 
 /// The kinds of events, in the order in which they are printed.
 pub(super) const KINDS: &[&str] = &[

@@ -1,9 +1,13 @@
-//! Which offsets of a group may expire (KIP-211), as the committed log tells and without the coordinator's own code.
+//! Decides which offsets of a group may expire (KIP-211). It uses only the committed log, and none
+//! of the coordinator's code.
 //!
-//! - Those of topics that members are subscribed to never may.
-//! - Nobody in the group: since it became empty, or since the commit if that was later. Its members are no consumers: never.
-//! - Otherwise since the commit: nobody ever was in the group, or its members read other topics.
-//! - A commit may have said when itself.
+//! - An offset of a topic that a member subscribes to never expires.
+//! - In an empty group, retention counts from when the group became empty, or from the commit if
+//!   that was later.
+//! - If the group's members are not consumers, its offsets never expire.
+//! - Otherwise retention counts from the commit. The group then never had a member, or its members
+//!   read other topics.
+//! - A commit may specify its own expiry time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +21,7 @@ use ottla::wire::messages::data::consumer_protocol_subscription::ConsumerProtoco
 use ottla::wire::versioned;
 use ottla_storage::time::WallMillis;
 
-/// What a group needs its offsets for.
+/// The state of a group that decides whether its offsets are still in use.
 #[derive(Clone, Debug, Default)]
 struct Uses {
     classic: Option<Classic>,
@@ -49,7 +53,7 @@ impl Expiry {
         }
     }
 
-    /// Takes in a record that was decided then.
+    /// Applies a record that was decided at the time `at`.
     pub(super) fn apply(&mut self, record: &Record, at: WallMillis) {
         let uses = self.groups.entry(record.group.clone()).or_default();
         match &record.fact {
@@ -76,7 +80,7 @@ impl Expiry {
         }
     }
 
-    /// Whether the group could let an offset go at that moment.
+    /// Whether the group was allowed to expire this offset at the time `at`.
     pub(super) fn may_expire(
         &self,
         group: &GroupId,
@@ -158,7 +162,7 @@ mod tests {
         }
     }
 
-    /// A classic generation with a reader of a topic, or with nobody.
+    /// A classic generation with one member that reads the given topic, or without members.
     fn generation(reads: Option<&str>) -> Fact {
         let member = |topic: &str| {
             let topics = BTreeSet::from([Arc::from(topic)]);

@@ -1,4 +1,4 @@
-//! The end of a history: everything comes together, and then everybody goes.
+//! The end of a history: the groups must converge, and then all members leave.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +14,9 @@ use super::world::{World, cx, group_id, wall};
 use crate::rng::Rng;
 use crate::sim::check::Violation;
 
-/// Longer than anything that a group waits for.
+/// Longer than any of a group's timeouts.
 const LONGEST_MILLIS: u64 = 6 * 60_000;
-/// Longer than the retention of offsets with its looks.
+/// Longer than the retention of offsets plus the interval of its checks.
 const FORGOTTEN_MILLIS: u64 = 8 * 60_000;
 
 impl World<'_> {
@@ -79,7 +79,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// The log, replayed, is the groups that are there, cleaned or not.
+    /// Checks that replaying the log, cleaned or not, gives the live groups.
     fn compare(&mut self, rng: &mut Rng) -> Result<(), Violation> {
         if !self.current.is_written() {
             return Err(Violation::new(
@@ -104,12 +104,14 @@ impl World<'_> {
             let group = group_id(position);
             let cx = cx!(self);
             let (now, then) = (described(live, &cx, &group), described(again, &cx, &group));
-            // Between two generations a classic group is what it will be, and the log has what it was.
+            // During a rebalance, a classic group in memory is ahead of its last generation in the
+            // log.
             let is_between = ["PreparingRebalance", "CompletingRebalance"];
             if is_between.iter().any(|state| now.contains(state)) {
                 continue;
             }
-            // Nobody is in it, and it has no records: only who may yet come knows of it.
+            // A group without members and records exists only in memory, for members that may still
+            // join.
             if then.is_empty() && is_bare(&now) {
                 continue;
             }
@@ -123,7 +125,7 @@ impl World<'_> {
     }
 }
 
-/// What a group is, in all words that there are; empty if it is not there.
+/// The combined answers to every request that describes a group. Empty if the group does not exist.
 fn described(shard: &Shard, cx: &Cx<'_>, group: &GroupId) -> String {
     let questions = [
         Request::Describe(group.clone()),

@@ -1,4 +1,4 @@
-//! What a client makes of an answer that reaches it.
+//! How a client handles an answer that reaches it.
 
 use ottla::coordinator::group::error::GroupError;
 use ottla::coordinator::group::request::{
@@ -11,14 +11,14 @@ use super::client::{Client, Phase};
 use super::topics::find;
 use crate::sim::count::Counts;
 
-/// Who answered, and what the world was like.
+/// The context of an answer: the metadata, and the kind of coordinator that gave it.
 pub(super) struct Heard<'a> {
     pub(super) image: &'a MetadataImage,
-    /// A consumer group whose coordinator is not deposed: what it assigns is what the log has.
+    /// Set for a consumer group whose coordinator is not deposed, so its assignments match the log.
     pub(super) is_certain: bool,
 }
 
-/// The refusal in an answer; of a commit that of its only partition.
+/// The error in an answer. For a commit, this may be the error of its only partition.
 pub(super) fn refusal(response: &Response) -> Option<&GroupError> {
     match response {
         Response::Join(Err(error))
@@ -40,7 +40,7 @@ pub(super) fn refusal(response: &Response) -> Option<&GroupError> {
     }
 }
 
-/// Whether it is not known what came of the question.
+/// Whether this error leaves the request's outcome unknown.
 pub(super) fn is_unclear(error: &GroupError) -> bool {
     matches!(error, GroupError::NotAvailable | GroupError::NotCoordinator)
 }
@@ -101,7 +101,8 @@ impl Client {
         self.is_told(heard);
     }
 
-    /// What is new is read at once; what is not told any more is given up later.
+    /// Applies the last assignment. New partitions are consumed at once, while revoked ones are
+    /// given up later.
     fn is_told(&mut self, heard: &Heard<'_>) {
         self.phase = Phase::In;
         self.owned.extend(self.told.iter().copied());

@@ -10,22 +10,22 @@ use ottla_storage::time::WallMillis;
 
 use crate::sim::check::Violation;
 
-/// More than a batch of a history has.
+/// Larger than any batch of a history.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// A batch, and what was put into it.
+/// An encoded batch, with its records.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) bytes: Vec<u8>,
     pub(super) records: Vec<Record>,
-    /// Those of the records, as the log's cleaner sees them.
+    /// The records' keys, as the log's cleaner sees them.
     pub(super) keys: Vec<Vec<u8>>,
     /// When it was decided.
     pub(super) at: WallMillis,
 }
 
 impl Batch {
-    /// What is written is what is read.
+    /// Encodes the records, and checks that they decode to the same records.
     pub(super) fn new(records: Vec<Record>, at: WallMillis) -> Result<Self, Violation> {
         let broken = |error: String| Violation::new("log", error);
         let bytes = batch::encode(&records, at).map_err(|error| broken(format!("{error:?}")))?;
@@ -66,7 +66,8 @@ fn keys(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     records.iter().map(key).collect()
 }
 
-/// The version of Kafka's format that has the time when an offset expires has no topic id.
+/// Drops the topic id of an offset with an expiry time, because the version of Kafka's format that
+/// stores that time has no topic id.
 fn as_the_format_has_it(mut record: Record) -> Record {
     if let Fact::Offset(_, Some(value)) = &mut record.fact
         && value.expires_at.is_some()

@@ -1,4 +1,5 @@
-//! The groups as the committed log tells them, read record by record and without the coordinator's own code.
+//! The groups according to the committed log, rebuilt record by record without the coordinator's
+//! code.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,7 @@ pub(super) enum Kind {
     Consumer,
 }
 
-/// What a record changed that matters to others.
+/// A change by a record that the rest of the simulator needs to know about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     Generation,
@@ -27,7 +28,7 @@ pub(super) enum Change {
     Moved,
 }
 
-/// A group that became another kind, or nothing.
+/// The last state of a group before it changed its kind or was removed.
 #[derive(Clone, Copy, Debug)]
 struct Ended {
     batch: usize,
@@ -42,14 +43,14 @@ pub(super) struct Group {
     pub(super) kind: Option<Kind>,
     /// The generation or the epoch.
     number: i32,
-    /// How often it was nothing, or of the other kind.
+    /// The number of times that the group was removed or changed its kind.
     pub(super) incarnation: u64,
     pub(super) members: BTreeSet<MemberId>,
     instances: BTreeMap<InstanceId, MemberId>,
-    /// Members whose instance ids are others' by now.
+    /// The members whose instance ids now belong to other members.
     pub(super) replaced: BTreeSet<MemberId>,
     currents: BTreeMap<MemberId, ConsumerCurrentValue>,
-    /// What the members of the classic generation are assigned, by who they are.
+    /// The assignments of the classic generation, by each member's identity.
     parts: BTreeMap<String, Bytes>,
     had: BTreeMap<(ottla::metadata::TopicId, ottla::metadata::PartitionIndex), MemberId>,
     ended: Option<Ended>,
@@ -71,7 +72,7 @@ impl Mirror {
         self.groups.get(id)
     }
 
-    /// Takes in a record of a batch.
+    /// Applies a record of a batch.
     pub(super) fn apply(
         &mut self,
         batch: usize,
@@ -111,7 +112,7 @@ impl Mirror {
         }
     }
 
-    /// C1 in the log: after a batch no partition is two members'.
+    /// C1 in the log: after a batch, no partition has two owners.
     pub(super) fn check(&self) -> Result<(), Violation> {
         for (id, group) in &self.groups {
             let mut owners = BTreeMap::new();
@@ -130,7 +131,7 @@ impl Mirror {
 }
 
 impl Group {
-    /// What a member of a consumer group has.
+    /// The partitions that a member of a consumer group holds.
     pub(super) fn assigned(&self, member: &MemberId) -> Owned {
         let current = self.currents.get(member);
         current.map(|it| held(it).collect()).unwrap_or_default()
@@ -161,7 +162,7 @@ impl Group {
         self.had.clear();
     }
 
-    /// C1: a generation has one assignment, once it has any.
+    /// C1: once a generation has an assignment, that assignment never changes.
     fn assign(&mut self, id: &GroupId, value: &ClassicValue) -> Result<(), Violation> {
         if value.generation != self.number {
             self.parts.clear();
@@ -181,7 +182,7 @@ impl Group {
         Ok(())
     }
 
-    /// The kind that it had until just now, with its number.
+    /// The group's previous state, if this batch has just ended it and it was of this kind.
     fn was(&self, batch: usize, kind: Kind) -> Option<Ended> {
         self.ended
             .filter(|ended| ended.batch == batch && ended.kind == kind)
@@ -253,7 +254,7 @@ impl Group {
         };
         let before = self.currents.insert(member.clone(), value.clone());
         let before = before.map_or(0, |before| before.epoch);
-        // 0: it takes a place; -2: it is away for a while.
+        // Epoch 0 means that the member replaces another one, and -2 that it has left temporarily.
         if value.epoch < before && value.epoch > 0 {
             return Err(back("member epoch", id, before, value.epoch));
         }
@@ -266,12 +267,12 @@ impl Group {
     }
 }
 
-/// Who a member is to others: a static one that comes back is who it was.
+/// A member's stable identity. A static member that returns keeps it.
 pub(super) fn who(instance: Option<&InstanceId>, member: &MemberId) -> String {
     instance.map_or_else(|| member.to_string(), InstanceId::to_string)
 }
 
-/// What a member has, and what it is to give up.
+/// A member's assigned partitions, and those that it still has to revoke.
 fn held(
     current: &ConsumerCurrentValue,
 ) -> impl Iterator<Item = (ottla::metadata::TopicId, ottla::metadata::PartitionIndex)> {

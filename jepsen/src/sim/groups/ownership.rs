@@ -10,14 +10,16 @@ use super::client::Client;
 use super::mirror::{Kind, Mirror};
 use crate::sim::check::Violation;
 
-/// Who was told what in a classic generation. A static member that comes back is who it was.
+/// The assignment that each member received in each classic generation. A static member that
+/// returns keeps its identity.
 #[derive(Debug, Default)]
 pub(super) struct Generations {
     told: BTreeMap<(GroupId, u64, i32), BTreeMap<String, Named>>,
 }
 
 impl Generations {
-    /// A member is told its part of a generation; whether the generation is new.
+    /// Checks the assignment that a member receives for a generation. Returns whether the
+    /// generation is new.
     pub(super) fn told(
         &mut self,
         group: &GroupId,
@@ -49,7 +51,8 @@ impl Generations {
     }
 }
 
-/// No partition of a consumer group is two members', among those that the committed log still has.
+/// Checks that no partition of a consumer group has two owners among the members that the committed
+/// log still has.
 pub(super) fn check(clients: &[Client], mirror: &Mirror) -> Result<(), Violation> {
     let mut owners = BTreeMap::new();
     for client in clients.iter().filter(|client| client.is_up) {
@@ -89,7 +92,7 @@ mod tests {
         indexes.iter().map(one).collect()
     }
 
-    /// What members, each in an incarnation and a generation, are told in turn.
+    /// Gives these assignments to the members in turn, each in an incarnation and a generation.
     fn told(all: &[(&str, u64, i32, &[i32])]) -> Result<(), Violation> {
         let mut generations = Generations::default();
         for (who, incarnation, generation, indexes) in all {
@@ -108,7 +111,8 @@ mod tests {
         told(&[("m", 1, 4, &[0, 1]), ("m", 1, 4, &[0])]).unwrap_err();
     }
 
-    /// Members that have partitions, of which some are in the consumer group.
+    /// Runs `check` on members that own partitions. Only those in `are_in` belong to the consumer
+    /// group.
     fn checked(owned: &[(&str, &[i32])], are_in: &[&str]) -> Result<(), Violation> {
         let mut mirror = Mirror::default();
         for member in are_in {

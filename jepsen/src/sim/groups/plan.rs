@@ -1,6 +1,7 @@
-//! What a history of groups is made of: who is there, and what happens with how long a wait before it.
+//! The plan of a history of groups: its participants, and its events with the delay before each.
 //!
-//! Every seed draws its own probabilities, and every event carries the randomness of what follows from it.
+//! Every seed draws its own probabilities, and every event carries the seed for its own
+//! consequences.
 
 use super::count::KINDS;
 use super::world::World;
@@ -14,15 +15,17 @@ pub(super) struct Plan {
     pub(super) events: Vec<Planned>,
 }
 
-/// Who is there, and how the log does when nothing else happens.
+/// The participants, and the behaviour of the log between events.
 #[derive(Clone, Debug)]
 pub(super) struct Shape {
     pub(super) groups: Vec<GroupShape>,
     pub(super) clients: Vec<ClientShape>,
-    /// In percent: how likely a batch is appended, or the high watermark moves, at a time.
+    /// The chances, in percent, that a batch is appended and that the high watermark moves in one
+    /// step.
     pub(super) append: u64,
     pub(super) commit: u64,
-    /// In percent: answers that are lost, batches that are decided together, questions that go to a zombie.
+    /// The chances, in percent, that an answer is lost, that batches are decided together, and that
+    /// a request goes to a zombie.
     pub(super) lose: u64,
     pub(super) together: u64,
     pub(super) to_zombie: u64,
@@ -37,9 +40,9 @@ pub(super) struct Shape {
 pub(super) enum Flavour {
     Classic,
     Consumer,
-    /// Both: members change over when they start.
+    /// Both protocols. A member may switch whenever it starts.
     Mixed,
-    /// Nobody is in it: offsets are committed from outside.
+    /// The group has no members. Its offsets are committed from outside.
     Simple,
 }
 
@@ -56,26 +59,26 @@ pub(super) struct ClientShape {
     pub(super) instance: Option<usize>,
 }
 
-/// One thing that happens from outside.
+/// One external event.
 #[derive(Clone, Debug)]
 pub(super) struct Planned {
-    /// Milliseconds since the last one.
+    /// Milliseconds since the previous event.
     pub(super) wait: u64,
     pub(super) act: Act,
     pub(super) salt: u64,
 }
 
-/// What can happen. Clients, groups and topics are positions.
+/// The kinds of events. Clients, groups and topics are given by their indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Act {
-    /// Every client does what it does next.
+    /// Every client takes its next step.
     Everybody,
     Step(usize),
-    /// A client waits no longer for its answer.
+    /// A client stops waiting for its answer.
     GiveUp(usize),
-    /// A client asks the same again.
+    /// A client repeats its request.
     Repeat(usize),
-    /// A client asks under its former name.
+    /// A client sends a request under its former identity.
     Late(usize),
     Silence(usize, u64),
     Crash(usize),
@@ -179,7 +182,7 @@ impl Simulated for Plan {
         let mut rng = Rng::new(seed);
         let shape = Shape::draw(&mut rng);
         let (calm, jumps) = (50 + rng.below(40), rng.below(40));
-        // Almost half of them find nothing to do.
+        // Almost half of the events have no effect.
         let count = 2 * (events + rng.index(events / 2 + 1));
         let planned = (0..count).map(|_| Planned {
             wait: wait(&mut rng, jumps),

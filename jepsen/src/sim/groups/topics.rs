@@ -1,4 +1,5 @@
-//! The topics that groups read: they come, grow, go, and come again under the same name.
+//! The topics that groups read. They are created, grown, deleted, and recreated under the same
+//! name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ pub(super) struct Topics {
 }
 
 impl Topics {
-    /// All but the last topic are there.
+    /// Creates all topics except the first.
     pub(super) fn new() -> Self {
         let mut topics = Self {
             image: MetadataImage::default(),
@@ -35,7 +36,7 @@ impl Topics {
         topics
     }
 
-    /// `false`: it is there.
+    /// Creates a topic. Returns `false` if it already exists or cannot be created.
     pub(super) fn create(&mut self, name: &str, count: usize) -> bool {
         if self.image.topics().by_name(name).is_some() || self.made == u8::MAX {
             return false;
@@ -54,7 +55,8 @@ impl Topics {
         is_made
     }
 
-    /// The names of partitions, be their topics gone: a member does not hear of that at once.
+    /// The names of partitions, including those of deleted topics, because a member does not learn
+    /// of a deletion at once.
     pub(super) fn named(&self, owned: &Owned) -> Named {
         let names = owned.iter().filter_map(|(topic, index)| {
             let name = self.name_of(*topic)?;
@@ -68,7 +70,7 @@ impl Topics {
         self.names.get(&topic)
     }
 
-    /// `false`: it can't.
+    /// Adds a partition. Returns `false` if the topic does not exist or cannot grow.
     pub(super) fn grow(&mut self, name: &str) -> bool {
         let Some(topic) = self.image.topics().by_name(name) else {
             return false;
@@ -77,7 +79,7 @@ impl Topics {
         from < PARTITIONS_MAX && self.apply(partitions(id, from, from + 1).collect())
     }
 
-    /// The name as the image has it; `None`: it is not there.
+    /// Deletes a topic, and returns its name from the image. Returns `None` if it does not exist.
     pub(super) fn delete(&mut self, name: &str) -> Option<Arc<str>> {
         let topic = self.image.topics().by_name(name)?;
         let (id, name) = (topic.id().to_bytes(), topic.name().clone());

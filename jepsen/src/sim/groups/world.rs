@@ -1,4 +1,4 @@
-//! The world of a history: what happens, and what has to be true after each step.
+//! The world of a history. It applies the events, and checks the rules after each step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -35,18 +35,18 @@ use crate::sim::trace::Trace;
 const WALL_BEGIN: i64 = 1_700_000_000_000;
 const RETENTION: Duration = Duration::from_mins(3);
 const SWEEP: Duration = Duration::from_secs(20);
-/// Old coordinators that still answer.
+/// The maximum number of deposed coordinators that still answer.
 const ZOMBIES_MAX: usize = 2;
 
-/// A question under way.
+/// A request in flight.
 #[derive(Debug)]
 struct Asked {
-    /// `None`: an admin.
+    /// The client's index, or `None` for an admin.
     by: Option<usize>,
     request: Request,
     step: u64,
     floors: Vec<(Key, Floor)>,
-    /// The committed log says that who asks is no member.
+    /// Whether the committed log says that the sender is not a member.
     is_barred: bool,
 }
 
@@ -73,7 +73,7 @@ pub(super) struct World<'p> {
     announced: Announced,
     generations: Generations,
     commits: Commits,
-    /// Static members that have been in.
+    /// The static members that have joined before.
     known: BTreeSet<(GroupId, InstanceId)>,
     pub(super) counts: Counts,
     trace: Trace,
@@ -194,7 +194,7 @@ impl<'p> World<'p> {
         }
     }
 
-    /// Coordinators do what they can: time, appends and commits.
+    /// Lets the coordinators advance: their timers, appends and commits.
     pub(super) fn pump(&mut self, rng: &mut Rng) -> Result<(), Violation> {
         self.step += 1;
         for at in 0..self.zombies.len() {
@@ -243,7 +243,7 @@ impl<'p> World<'p> {
         Ok(())
     }
 
-    /// Batches up to `count` are committed: nobody can lose them any more.
+    /// Commits the batches up to `count`, so that no move can lose them any more.
     fn commit(&mut self, count: usize) -> Result<(), Violation> {
         for position in self.committed..count {
             let Some(batch) = self.current.log.get(position).cloned() else {
@@ -302,7 +302,8 @@ impl<'p> World<'p> {
             Some(Change::Upgrade) => self.counts.add("upgrade to a consumer group"),
             None => {}
         }
-        // What a classic member has becomes the group's only as far as the log says so.
+        // A classic member's partitions count as the consumer group's only if the log assigns them
+        // to it.
         if let Fact::ConsumerCurrent(member, Some(_)) = &record.fact
             && self
                 .clients
@@ -329,7 +330,7 @@ impl<'p> World<'p> {
         }
     }
 
-    /// Takes what the coordinators have answered to whoever asked.
+    /// Delivers the coordinators' answers to the clients that asked.
     fn answers(&mut self, rng: &mut Rng) -> Result<(), Violation> {
         let mut all: Vec<(bool, AskId, Response)> = Vec::new();
         for zombie in &mut self.zombies {
@@ -395,7 +396,7 @@ impl<'p> World<'p> {
         Ok(())
     }
 
-    /// What an answer promises.
+    /// Checks the guarantees that an answer implies.
     fn judge(
         &mut self,
         asked: &Asked,
@@ -473,7 +474,7 @@ impl<'p> World<'p> {
         Ok(())
     }
 
-    /// Asks the coordinator, or one that was.
+    /// Sends a request to the coordinator, or to a zombie.
     fn ask(&mut self, by: Option<usize>, request: Request, rng: &mut Rng) -> Result<(), Violation> {
         let ask = AskId(self.asks);
         self.asks += 1;
@@ -516,7 +517,8 @@ impl<'p> World<'p> {
             if joins_consumers && has_epoch && !has_target {
                 self.counts.add("assignment that waits for a pause");
             }
-            // Kafka's: somebody who joins in the classic words ends a consumer group that is empty, admitted or not.
+            // As in Kafka, a classic join deletes an empty consumer group, even if the join is
+            // refused.
             let is_end = is_join && batch.records.iter().all(|it| !it.fact.is_set());
             if has_refused && !is_end {
                 let text = format!("{ask:?} is refused and led to {:?}", batch.records);
@@ -526,7 +528,7 @@ impl<'p> World<'p> {
         self.answers(rng)
     }
 
-    /// Notes what a question may lead to.
+    /// Notes the possible effects of a request.
     fn expect(&mut self, request: &Request) {
         match request {
             Request::CommitOffsets(commit) => {
@@ -568,7 +570,7 @@ impl<'p> World<'p> {
             .collect()
     }
 
-    /// Whether the committed log says that who asks is no member any more.
+    /// Whether the committed log says that the sender is no longer a member.
     fn is_barred(&self, request: &Request) -> bool {
         let (group, member, epoch) = match request {
             Request::Heartbeat(it) => (&it.group, &it.by.member, it.by.generation),
@@ -584,7 +586,7 @@ impl<'p> World<'p> {
         is_gone || group.replaced.contains(member)
     }
 
-    /// Lets it happen; whether anything did.
+    /// Applies an event, and returns whether it had any effect.
     fn act(&mut self, act: Act, rng: &mut Rng) -> Result<bool, Violation> {
         match act {
             Act::Everybody => {
@@ -690,7 +692,8 @@ impl<'p> World<'p> {
         self.ask_if_any(Some(at), request, rng)
     }
 
-    /// What a client asks under its former name, if it has another one by now.
+    /// Builds a request under a client's former member id, if the client has a different one by
+    /// now.
     fn late(&mut self, at: usize, rng: &mut Rng) -> Option<Request> {
         let client = self.clients.get(at)?;
         let late = client.late(rng, &self.topics.image, &mut self.operation)?;
@@ -700,7 +703,8 @@ impl<'p> World<'p> {
             .then_some(late)
     }
 
-    /// A process starts, with the other protocol perhaps. Whether there was one to start.
+    /// Starts a client's process, possibly with the other protocol. Returns whether there was one
+    /// to start.
     pub(super) fn start(&mut self, at: usize, rng: &mut Rng) -> bool {
         let shape = self.plan.shape.clients.get(at);
         let group = shape.and_then(|shape| self.plan.shape.groups.get(shape.group));
@@ -731,7 +735,7 @@ impl<'p> World<'p> {
         }))
     }
 
-    /// What an admin asks.
+    /// Builds an admin's request.
     fn administration(&mut self, act: Act, rng: &mut Rng) -> Option<Request> {
         let of = commit_of(rng, &Owned::new(), &self.topics.image);
         match act {
@@ -803,7 +807,8 @@ impl<'p> World<'p> {
         self.current.event(&cx, event).map(|()| true)
     }
 
-    /// Another broker coordinates, with any part of the log that has everything committed.
+    /// Moves the coordinator to another broker, whose log is a random prefix that has all committed
+    /// batches.
     fn change_coordinator(&mut self, rng: &mut Rng) -> Result<(), Violation> {
         let end = self.current.log.len();
         let kept = self.committed + rng.index(end - self.committed + 1);
@@ -840,17 +845,17 @@ impl<'p> World<'p> {
         Ok(())
     }
 
-    /// How many questions have no answer.
+    /// The number of unanswered requests.
     pub(super) fn unanswered(&self) -> usize {
         self.asked.len()
     }
 
-    /// Ends what would keep the log from its end.
+    /// Ends any stall, so that the log can be committed up to its end.
     pub(super) fn unstall(&mut self) {
         self.stalled_until = 0;
     }
 
-    /// Everything is appended and committed, and there is nothing more to write.
+    /// Appends and commits until there is nothing more to write.
     pub(super) fn settle_log(&mut self, rng: &mut Rng) -> Result<(), Violation> {
         for _ in 0..4 {
             self.flush()?;
@@ -866,7 +871,7 @@ impl<'p> World<'p> {
     }
 }
 
-/// Takes the records that time alone has led to.
+/// Counts the paced changes among records that only the passing of time has caused.
 fn count_paced(records: &[Record], is_more_due: bool, counts: &mut Counts) {
     let is_downgrade = records
         .iter()

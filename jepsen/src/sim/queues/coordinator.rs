@@ -94,7 +94,8 @@ impl Coordinator {
         self.handle(Event::Committed(offset(self.committed)), false)
     }
 
-    /// Another broker takes over, with any part of what was not committed.
+    /// Moves the coordinator to another broker, which keeps a random prefix of the uncommitted
+    /// batches.
     pub(super) fn fail_over(&mut self, rng: &mut Rng, ledger: &mut Ledger) -> Checked {
         ledger.note("coordinator move", 0);
         let kept = self.committed + rng.index(self.log.len() - self.committed + 1);

@@ -1,4 +1,5 @@
-//! A leader that has loaded the progress: its window, and the requests that wait for a save, as `broker::share` has them.
+//! A leader that has loaded the group's progress. It has a window and the requests that wait for a
+//! save, as in `broker::share`.
 
 use ottla::coordinator::group::names::MemberId;
 use ottla::coordinator::share::{

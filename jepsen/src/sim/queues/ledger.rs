@@ -1,4 +1,5 @@
-//! What has happened to each record, kept apart from the code under test, and the rules that this must obey.
+//! The history of each record, tracked independently of the code under test, and the rules that it
+//! must obey.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ pub(super) const RELEASE: i8 = 2;
 pub(super) const REJECT: i8 = 3;
 pub(super) const RENEW: i8 = 4;
 
-/// The time in which a leader works with one progress.
+/// The period in which a leader works with one loaded copy of the group's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Term {
     /// The number of resets before the progress was loaded.
@@ -213,7 +214,8 @@ impl Ledger {
         kind: i8,
     ) -> Checked {
         let Some((holder, _)) = self.locks.remove(&(term, offset)) else {
-            // It is below the start offset. Otherwise the end of the history finds a record that its holder never accepted.
+            // The record should be below the start offset. If it is not, the final check finds a
+            // record that its holder never accepted.
             return Ok(());
         };
         match kind {

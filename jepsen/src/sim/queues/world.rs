@@ -21,7 +21,7 @@ use crate::sim::simulated::Outcome;
 const GROUP: &str = "g";
 const PARTITION: SharePartition = (TopicId::new(Uuid::from_u128(7)), PartitionIndex::ZERO);
 const MEMBER_COUNT: usize = 4;
-/// Enough to deliver every record of a history by itself.
+/// Enough rounds to deliver each record of a history in a fetch of its own.
 const FINAL_ROUNDS_MAX: usize = 20_000;
 
 #[derive(Debug, Default)]
@@ -242,7 +242,7 @@ impl World {
         }
     }
 
-    /// No leader is told of the reset.
+    /// Resets the group's start offset, without notifying any leader.
     fn reset(&mut self, start: i64) -> Checked {
         let alter = AlterShareOffsets {
             group: GROUP.into(),

@@ -1,4 +1,4 @@
-//! What clients, operators and failures do to the cluster.
+//! Applies the events of clients, operators and failures to the cluster.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -43,7 +43,7 @@ impl World {
         let is_busy = |node| self.sim.runs(Owner::Leader(node)) || self.sim.runs(Owner::Job(node));
         let step = |act| {
             self.step(act, LATE_MS_MAX);
-            // Each damaged or missing object that a task meets costs it all of its retries.
+            // A task uses up all its retries on each damaged or missing object that it meets.
             for _ in (0..SETTLE_WAITS_MAX).take_while(|_| (0..NODE_COUNT).any(is_busy)) {
                 self.step(Act::CatchUp(0), LATE_MS_MAX);
             }
@@ -375,7 +375,7 @@ impl Cluster {
         self.elect(0);
     }
 
-    /// Goes back to the metadata from before an upload or a backup, without telling the cluster.
+    /// Rolls the metadata back to before an upload or a backup, without the cluster knowing it.
     fn roll_back(&mut self) -> Option<()> {
         let old = self.history.get(self.sim.index(self.history.len()))?;
         if old.stamp_number()? > self.audit.outdated_stamp?
@@ -391,7 +391,7 @@ impl Cluster {
         Some(())
     }
 
-    /// Stops everything, and goes on from an earlier image.
+    /// Stops everything, and recovers the quorum from an earlier image.
     fn recover(&mut self) -> Option<()> {
         let old = self
             .history
@@ -422,7 +422,8 @@ impl Cluster {
         Some(())
     }
 
-    /// Loses all other nodes if this one is behind, unless that leads to a case which the simulator leaves out.
+    /// If `survivor` is behind, simulates the loss of all other nodes, unless that leads to a case
+    /// that the simulator leaves out.
     fn keep_only(&mut self, survivor: usize) {
         let log = self.nodes[survivor].log.clone();
         let has_abandoned_epoch = log

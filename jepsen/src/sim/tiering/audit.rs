@@ -1,6 +1,7 @@
 //! The checks. They read the store directly, and compare it with the records that were produced.
 //!
-//! Every object is read when a record begins to name it, and must not be deleted while one does. At the end, all are read again.
+//! Every object is read when a metadata record first refers to it, and must not be deleted while
+//! any record does. At the end, all objects are read again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -22,7 +23,7 @@ pub(super) struct Audit {
     pub(super) ledger: Ledger,
     /// The moments at which backups were begun. Each is used once.
     pub(super) moments: BTreeSet<i64>,
-    /// What each backup must hold, by its moment.
+    /// The records that each backup must hold, by its moment.
     pub(super) cuts: BTreeMap<i64, Log>,
     /// The objects of the backups that must be kept.
     pub(super) backups: BTreeMap<i64, Nonces>,
@@ -33,14 +34,15 @@ pub(super) struct Audit {
     pub(super) outdated_stamp: Option<u64>,
 }
 
-/// What is known of the present topic.
+/// The audit's knowledge of the current topic.
 #[derive(Default)]
 pub(super) struct Ledger {
     pub(super) committed_end: i64,
     pub(super) was_unclean: bool,
     /// The log of the leader that a recovery has lost, until the survivor has searched the store.
     pub(super) lost: Option<Log>,
-    /// Retention, a client or the operator has allowed the records below this offset to go.
+    /// Retention, a client or the operator has allowed the deletion of the records below this
+    /// offset.
     released: i64,
     /// The highest end that the remote log has had, also in a history that a recovery has lost.
     recorded_end: i64,
@@ -73,7 +75,7 @@ pub(super) fn holds(chunk: &[u8], offsets: Range<i64>, expected: &Log) -> bool {
 }
 
 impl Cluster {
-    /// Works out, record by record, what retention allows a node to delete now.
+    /// Computes, record by record, which records retention allows a node to delete now.
     pub(super) fn note_expired(&mut self, node: usize) {
         let (log, tiering) = (&self.nodes[node].log, self.shape.tiering);
         if let Some(size) = tiering.retention_size {
@@ -89,7 +91,8 @@ impl Cluster {
         }
     }
 
-    /// T1: local records go only if the controller has recorded their upload. A node may not know yet that tiering was switched.
+    /// T1: a node deletes local records only if the controller has recorded their upload. A node
+    /// may not know yet that tiering was switched.
     pub(super) fn audit_local_start(&self, node: usize, start: i64) {
         let is_current =
             self.view.is_tiered() && self.nodes[node].view.switches == self.view.switches;
@@ -119,12 +122,13 @@ impl Cluster {
             "T4",
             format_args!("node {node} leads with a log that does not continue {remote:?}"),
         );
-        // Below its start, it serves what the store has.
+        // Below its log start, the leader serves the store's records.
         let served = self.uploaded().slice(0..log.start.min(remote.end)).to_vec();
         self.nodes[node].log.entries.splice(..served.len(), served);
     }
 
-    /// T4: what the lost history has uploaded is found again, unless it was released or the leader has it.
+    /// T4: the records that the lost history uploaded are found again, unless they were released or
+    /// the leader has them.
     pub(super) fn audit_adoption(&self) {
         let ledger = &self.audit.ledger;
         let rest = self.view.log().map_or(0, |it| it.end).max(ledger.released)..ledger.recorded_end;
@@ -195,7 +199,8 @@ impl Cluster {
         ledger.recorded_end = ledger.recorded_end.max(log.end);
     }
 
-    /// T3. This runs before every change of the metadata, so it judges a deletion by what was needed at its time.
+    /// T3. This runs before every change of the metadata, so it judges each deletion by the objects
+    /// that were needed at that time.
     pub(super) fn audit_deletions(&mut self) {
         self.release_backups();
         let deleted = self.prefix.deleted.borrow();
@@ -219,7 +224,8 @@ impl Cluster {
         self.audit.deletions = deleted.len();
     }
 
-    /// The offset up to which a leader that cannot go on asks the operator to delete, provided that those records were released.
+    /// The offset up to which a stuck leader asks the operator to delete records, provided that
+    /// those records were released.
     pub(super) fn expired_gap(&self) -> Option<i64> {
         let (remote_end, local_start) = (self.view.log()?.end, self.led().start);
         let is_stuck = self.view.may_have_forgotten();

@@ -59,7 +59,7 @@ impl Cluster {
         });
     }
 
-    /// What each node says when a sweep asks. None of them doubts its own clock.
+    /// Each node's answer when a sweep asks for its retention. No node doubts its own clock.
     pub(super) fn retentions(&self) -> [Retention; NODE_COUNT] {
         std::array::from_fn(|node| {
             let misled = self.misled.filter(|it| it.node == node);
@@ -82,7 +82,7 @@ impl Cluster {
         id + self.shape.backup_retention_ms >= self.sim.now()
     }
 
-    /// Ends the promise for the backups that have expired by the true time and settings.
+    /// Stops requiring the backups that have expired by the true time and settings.
     pub(super) fn release_backups(&mut self) {
         let mut backups = std::mem::take(&mut self.audit.backups);
         let newest = self

@@ -1,4 +1,5 @@
-//! Runs tasks in simulated time, and keeps the account of what they did. The order of their turns depends only on the seed.
+//! Runs tasks in simulated time, and records what they did. The order in which they run depends
+//! only on the seed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -29,7 +30,7 @@ pub(super) struct Executor {
     is_told: bool,
 }
 
-/// Who runs a task. A request that is under way outlives the node that has sent it.
+/// The owner of a task. A request in flight outlives the node that sent it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Owner {
     Leader(usize),
@@ -192,7 +193,7 @@ impl Executor {
         }
     }
 
-    /// The value of something that must not fail.
+    /// Returns the value of a result that must not be an error. An error breaks `rule`.
     pub(super) fn require<T>(
         &self,
         rule: &'static str,

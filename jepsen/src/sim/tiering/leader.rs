@@ -1,4 +1,4 @@
-//! A node that leads the partition according to its own image.
+//! A node that believes, by its own image, that it leads the partition.
 
 use std::cell::Ref;
 use std::collections::BTreeMap;

@@ -34,7 +34,7 @@ impl Log {
         self.entries.len().try_into().unwrap_or(0)
     }
 
-    /// It is empty if the log does not reach the end of `offsets`.
+    /// The records at `offsets`. The slice is empty if the log does not reach the end of `offsets`.
     pub(super) fn slice(&self, offsets: Range<i64>) -> &[Entry] {
         let [start, end] = [offsets.start, offsets.end].map(|it| usize::try_from(it).unwrap_or(0));
         self.entries.get(start..end).unwrap_or_default()

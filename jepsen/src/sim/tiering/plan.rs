@@ -1,4 +1,4 @@
-//! What a history of tiered storage is made of. Every seed draws its own settings and probabilities.
+//! The plan of a history of tiered storage. Every seed draws its own settings and probabilities.
 
 use std::time::Duration;
 
@@ -100,13 +100,13 @@ struct Planned {
     wait_ms: u64,
 }
 
-/// What can happen. The numbers are nodes.
+/// The kinds of events. The numbers are indexes of nodes.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Act {
     Produce,
     /// The followers fetch, except for this one, and the high watermark moves.
     Commit(Option<usize>),
-    /// Every node that takes itself for the leader uploads and applies retention.
+    /// Every node that believes it is the leader uploads and applies retention.
     Round,
     Read(usize),
     CatchUp(usize),
@@ -131,7 +131,7 @@ pub(super) enum Act {
     Pin(usize),
     /// This node, or none, gets a wrong clock or other settings.
     Mislead(Option<usize>),
-    /// The store begins or ends to refuse the deletion of some objects.
+    /// The store starts or stops refusing to delete some objects.
     Lock(bool),
 }
 

@@ -1,4 +1,4 @@
-//! A prefix in memory, and the unreliable way to it.
+//! An object store's prefix in memory, and the unreliable link to it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ pub(super) struct Prefix {
     pub(super) deleted: RefCell<Vec<String>>,
     /// Whether listings show exactly the objects that exist.
     pub(super) is_exact: Cell<bool>,
-    /// Whether a sweep has passed over some of the objects that it should have deleted.
+    /// Whether a sweep has missed some of the objects that it should have deleted.
     pub(super) has_leftovers: Cell<bool>,
     /// Whether a cluster was restored from it.
     pub(super) is_origin: Cell<bool>,
@@ -82,7 +82,8 @@ impl Link {
         }
     }
 
-    /// Another object of the same size. It has another number, because an intact twin would hide an upload's damage from any check.
+    /// Sometimes returns another object of the same size. That object has another number, because
+    /// an intact twin would hide an upload's damage from any check.
     fn confuse(&self, name: &str, bytes: Bytes) -> Bytes {
         if !self.fault("download returns another object") {
             return bytes;
@@ -98,7 +99,7 @@ impl Link {
             .map_or(bytes, |(_, it)| Bytes::clone(it))
     }
 
-    /// Changes the prefix now, or after the caller has given up.
+    /// Changes the prefix now, or after the caller has timed out.
     async fn write(
         &self,
         late: &'static str,

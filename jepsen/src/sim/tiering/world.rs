@@ -1,4 +1,4 @@
-//! The simulated cluster: its nodes, the history of its metadata, and the way to its controller.
+//! The simulated cluster: its nodes, the history of its metadata, and the link to its controller.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -58,11 +58,11 @@ pub(super) struct Cluster {
 pub(super) struct Node {
     pub(super) view: View,
     pub(super) log: Log,
-    /// It is lost with the process.
+    /// The node's client for the store, which is lost with the process.
     pub(super) bucket: Option<Rc<Bucket>>,
 }
 
-/// An image, and what it says about the one partition.
+/// An image, with access to the state of the only partition.
 #[derive(Clone, Default)]
 pub(super) struct View {
     pub(super) image: Rc<MetadataImage>,
@@ -196,7 +196,7 @@ impl World {
     }
 }
 
-/// One node's way to the metadata.
+/// One node's access to the metadata.
 pub(super) struct Member<'a>(pub(super) &'a World, pub(super) usize);
 
 #[async_trait(?Send)]

@@ -1,5 +1,5 @@
-//! What brokers do with a message, as `broker::transactions` and the handlers have it on the node: the way to the coordinator,
-//! verification before a first write, and markers.
+//! The brokers' handling of messages: routing to the coordinator, verification before a first
+//! write, and markers. It models the node's `broker::transactions` and its request handlers.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ use crate::sim::check::Violation;
 pub(super) const MARKER_PAUSE: u64 = 300;
 const GROUP: &str = "g";
 
-/// Who waits for a partition's leader, or for the group coordinator.
+/// A request that waits for a partition's leader or for the group coordinator.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Waiter {
     Write(Call, usize),
@@ -37,13 +37,13 @@ pub(super) enum Waiter {
     Fetch(Floors),
 }
 
-/// The markers of one transaction, for as long as their coordinator lives.
+/// The task of sending one transaction's markers. It lasts only as long as its coordinator.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) coordinator_epoch: i32,
     markers: Markers,
     begun: u64,
-    /// The logs that have not confirmed theirs.
+    /// The logs that have not confirmed their markers yet.
     left: BTreeSet<usize>,
     again_at: u64,
 }
@@ -117,7 +117,7 @@ impl World<'_> {
         }
     }
 
-    /// Passes on what a transaction coordinator has answered.
+    /// Forwards a transaction coordinator's answer.
     pub(super) fn answer(
         &mut self,
         mut question: Question,
@@ -149,7 +149,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// A write has reached its leader, who asks the coordinator unless the transaction is open there.
+    /// Handles a write at its leader. The leader asks the coordinator first, unless the transaction
+    /// is already open in its log.
     fn verify(&mut self, call: Call, write: usize) -> Result<(), Violation> {
         let written = &self.ledger.writes[write];
         let transaction = &self.ledger.transactions[written.transaction];
@@ -236,7 +237,7 @@ impl World<'_> {
         )
     }
 
-    /// To a data partition, with `acks=all`.
+    /// Appends a batch to a data partition, with `acks=all`.
     fn append(
         &mut self,
         log: usize,
@@ -267,7 +268,7 @@ impl World<'_> {
         })
     }
 
-    /// A write or a marker is committed, or its log has refused it.
+    /// Completes a write or a marker that is committed, or that its log has refused.
     pub(super) fn decided(
         &mut self,
         waiter: Waiter,
@@ -302,7 +303,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// With an error that says nothing of the outcome. Markers are sent again anyway.
+    /// Answers a write with a retriable error that leaves its outcome unknown. A marker needs no
+    /// answer, because it is sent again anyway.
     pub(super) fn turn_away(&mut self, waiter: Waiter) {
         if let Waiter::Write(call, _) = waiter {
             self.send(Message::Reply(call, Reply::Again));
@@ -326,7 +328,7 @@ impl World<'_> {
         }
     }
 
-    /// Passes on what the group coordinator has answered.
+    /// Forwards the group coordinator's answer.
     pub(super) fn answer_of_groups(
         &mut self,
         waiter: Waiter,

@@ -21,9 +21,9 @@ const REQUEST_TIMEOUT: u64 = 500;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Request {
     Init,
-    /// Adds a log, in version 1.
+    /// Adds a log to the transaction, in version 1.
     Add(usize),
-    /// A position in the ledger.
+    /// A write, by its index in the ledger.
     Write(usize),
     End {
         is_commit: bool,
@@ -37,7 +37,7 @@ pub(super) struct Client {
     version: TxnVersion,
     timeout_ms: i32,
     producer: Option<Producer>,
-    /// What it sends until it succeeds, is refused, or gives up.
+    /// The request that it repeats until it succeeds, is refused, or is abandoned.
     request: Option<Request>,
     waits_until: u64,
     /// The next sequence in each data partition.
@@ -45,7 +45,7 @@ pub(super) struct Client {
     added: BTreeSet<usize>,
     /// Whether a write of its transaction was acknowledged.
     has_written: bool,
-    /// Whether it can't know if a sequence was taken, and so needs a new epoch.
+    /// Whether it needs a new epoch, because it cannot know whether a sequence number was used.
     has_gap: bool,
 }
 
@@ -70,7 +70,7 @@ impl Client {
         }
     }
 
-    /// What it sends next; `None` while it waits.
+    /// Returns the client's next message, or `None` while it waits.
     pub(super) fn step(&mut self, now: u64, ledger: &mut Ledger, rng: &mut Rng) -> Option<Message> {
         if now < self.waits_until {
             return None;
@@ -136,13 +136,13 @@ impl Client {
         Some(Request::Write(ledger.write(transaction, log, sequence)))
     }
 
-    /// The answer to its last attempt. Returns whether it lives on.
+    /// Handles the answer to the last attempt. Returns whether the client continues to run.
     pub(super) fn hear(&mut self, reply: Reply, rng: &mut Rng) -> bool {
         let Some(request) = self.request else {
             return true;
         };
         self.waits_until = 0;
-        // A second copy of the answer finds nobody waiting.
+        // Advance the attempt number, so that a duplicate of this answer is ignored.
         self.call.attempt += 1;
         match (request, reply) {
             (_, Reply::Again) => {}
@@ -163,7 +163,7 @@ impl Client {
         true
     }
 
-    /// Its transaction is over.
+    /// Ends the current transaction, and continues with this producer id and epoch.
     fn go_on_as(&mut self, producer: Producer) {
         if self.producer.replace(producer) != Some(producer) {
             self.sequences = [0; OFFSETS];
@@ -175,7 +175,7 @@ impl Client {
         self.request = self.has_gap.then_some(Request::Init);
     }
 
-    /// Drops its request, whose copies may still arrive. Whether there was one to drop.
+    /// Abandons the current request, whose copies may still arrive. Returns whether there was one.
     pub(super) fn give_up(&mut self, rng: &mut Rng) -> bool {
         let abort = Request::End { is_commit: false };
         self.request = match self.request {

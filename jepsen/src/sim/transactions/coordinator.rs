@@ -1,6 +1,7 @@
-//! One coordinator in one leader epoch, as `coordinator::runtime` has it on the node: from the load over the answers to its end.
+//! One coordinator in one leader epoch, from loading its log to resigning. It models the node's
+//! `coordinator::runtime`.
 //!
-//! Checked here: each request is answered once, and in time.
+//! This file checks that each request is answered once, and in time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Debug;
@@ -16,14 +17,15 @@ use ottla_storage::time::MonoMillis;
 use super::log::{Log, malformed};
 use crate::sim::check::Violation;
 
-/// A request may wait for markers and then for a commit, which together take less.
+/// The deadline for an answer. A request may wait for markers and then for a commit, which together
+/// take less than this.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// A shard, and for each request a `W` that says who waits.
+/// A shard with its pending requests. A `W` identifies the sender of each request.
 #[derive(Debug)]
 pub(super) struct Coordinator<M, W> {
     pub(super) epoch: i32,
-    /// As far as it knows: a deposed one hears no more.
+    /// The high watermark as far as this coordinator knows. A deposed one gets no more updates.
     pub(super) high_watermark: Offset,
     /// `None` until all that it has loaded is committed.
     pub(super) serving_since: Option<MonoMillis>,
@@ -34,14 +36,14 @@ pub(super) struct Coordinator<M, W> {
     ask_count: u64,
 }
 
-/// What a coordinator wants besides appends.
+/// A coordinator's output other than appends.
 pub(super) struct Said<M: Machine, W> {
     pub(super) answers: Vec<(W, M::Response)>,
     pub(super) work: Vec<M::Work>,
 }
 
 impl<M: Machine, W: Debug> Coordinator<M, W> {
-    /// Of the log's current leader. It has read nothing yet.
+    /// Creates the coordinator on the log's current leader. It has not replayed anything yet.
     pub(super) fn new(log: &Log) -> Self {
         Self {
             epoch: log.leader_epoch,
@@ -81,12 +83,12 @@ impl<M: Machine, W: Debug> Coordinator<M, W> {
         self.shard.work_done(cx, work);
     }
 
-    /// Whether all that it has decided is in the log.
+    /// Whether every batch that it has decided is in the log.
     pub(super) fn is_written(&self) -> bool {
         self.unsent.is_empty()
     }
 
-    /// Hands the next batch to the log; what the log said, if there was one.
+    /// Appends the next batch, if there is one, and returns the log's verdict.
     pub(super) fn append(
         &mut self,
         cx: &Cx<'_, M::Settings>,
@@ -104,7 +106,7 @@ impl<M: Machine, W: Debug> Coordinator<M, W> {
         Ok(Some(verdict))
     }
 
-    /// Follows the high watermark, sees to what is due, and closes the open batch.
+    /// Follows the high watermark, handles the deadlines that are due, and closes the open batch.
     pub(super) fn work(&mut self, cx: &Cx<'_, M::Settings>) -> Result<Said<M, W>, Violation> {
         let mut said = Said {
             answers: Vec::new(),
@@ -118,7 +120,7 @@ impl<M: Machine, W: Debug> Coordinator<M, W> {
             self.shard.start(cx);
         }
         self.shard.handle(cx, Event::Committed(self.high_watermark));
-        // The node's thread sleeps until then.
+        // Tick only at a deadline, because the node's thread sleeps until then.
         if self.shard.next_deadline().is_some_and(|at| at <= cx.now) {
             self.shard.handle(cx, Event::Tick);
         }
@@ -144,7 +146,7 @@ impl<M: Machine, W: Debug> Coordinator<M, W> {
         Ok(said)
     }
 
-    /// It coordinates no more. Returns who still waits.
+    /// Resigns, and returns the waiters of the pending requests.
     pub(super) fn end(self) -> impl Iterator<Item = W> {
         self.asked.into_values().map(|(_, waiter)| waiter)
     }

@@ -1,14 +1,18 @@
-//! What clients did, what they were told and what the committed logs hold, and the rules that tie these together.
+//! Records the clients' requests and answers and the contents of the committed logs, and checks
+//! that they agree.
 //!
-//! - C3: a write's outcome is that of its producer's next marker in its log, as a `read_committed` consumer finds it. All writes
-//!   of a transaction, offsets included, have one outcome. It is what the producer was told, and a commit only if it asked for
-//!   one. An acknowledged write is in the log, and a batch of data is there once. Markers are sent only for a committed outcome,
-//!   and a transaction is complete only when no log has it open.
-//! - C4: a log takes a write only while the coordinator's committed log has that epoch's transaction open, with that partition.
-//!   Once a producer has been given an epoch, no earlier one writes or commits. No two instances are given the same.
+//! - C3: a write's outcome is that of its producer's next marker in its log, as a `read_committed`
+//!   consumer finds it. All writes of a transaction, offsets included, have one outcome. That
+//!   outcome matches the producer's answer, and is a commit only if the producer asked for one. An
+//!   acknowledged write is in the log, and a batch of data is there only once. Markers are sent
+//!   only for a committed outcome, and a transaction is complete only when no log has it open.
+//! - C4: a log accepts a write only while the coordinator's committed log has that epoch's
+//!   transaction open, with that partition. Once a producer has been given an epoch, no earlier
+//!   epoch writes or commits. No two instances are given the same epoch.
 //! - C2: a stable offset belongs to a committed transaction, and is not older than any whose commit was acknowledged before the
 //!   fetch.
-//! - A commit that is asked for again is not refused while it is the last thing that happened to its id.
+//! - A repeated commit is not refused as long as that commit is the last thing that happened to its
+//!   transactional id.
 //! - No transaction is open beyond its timeout once its coordinator can write.
 
 use std::collections::BTreeMap;
@@ -34,7 +38,7 @@ use crate::sim::count::Counts;
 /// The partitions that offsets are committed for. All transactional ids share them.
 pub(super) const OFFSET_KEYS: usize = 2;
 
-/// For each of those, how far into the log of offsets a stable fetch has to see.
+/// For each of those partitions, the position in the offsets log that a stable fetch must reflect.
 pub(super) type Floors = [Option<Offset>; OFFSET_KEYS];
 
 macro_rules! ensure {
@@ -55,7 +59,7 @@ pub(super) struct Begun {
     writes: Vec<usize>,
     is_end_asked: bool,
     is_commit_asked: bool,
-    /// Whether it is committed, by the first marker or answer that said so.
+    /// Whether it committed, according to the first marker or answer that gave its outcome.
     outcome: Option<bool>,
 }
 
@@ -69,15 +73,16 @@ pub(super) struct Write {
     at: Option<Offset>,
 }
 
-/// A transactional id by the committed log of its coordinator.
+/// The state of a transactional id according to its coordinator's committed log.
 #[derive(Debug, Default)]
 struct Id {
     state: Option<Transaction>,
-    /// Whose transaction is not complete, and when its first record was committed.
+    /// The producer of the incomplete transaction, and the time at which its first record was
+    /// committed.
     open: Option<(Producer, MonoMillis)>,
-    /// Whose commit is the last thing that happened.
+    /// The producer whose commit is the last thing that happened to this id.
     committed_by: Option<Producer>,
-    /// The last producer that `InitProducerId` was answered with, and to which instance.
+    /// The last producer that `InitProducerId` returned, and the instance that received it.
     initialized: Option<(Producer, u64)>,
 }
 
@@ -88,7 +93,7 @@ pub(super) struct Ledger {
     ids: BTreeMap<TransactionalId, Id>,
     /// The last transaction that a client has begun in each epoch.
     latest: BTreeMap<Producer, usize>,
-    /// How many the coordinator has begun in each epoch.
+    /// The number of transactions that the coordinator has begun in each epoch.
     begun: BTreeMap<Producer, u64>,
     /// The instance that was given each epoch.
     holders: BTreeMap<Producer, u64>,
@@ -153,7 +158,7 @@ impl Ledger {
         states.any(|it| matches!(it.state, State::Prepare { .. }))
     }
 
-    /// A leader has appended the batch.
+    /// Checks a batch that a leader has appended.
     pub(super) fn appended(&self, log: usize, batch: &BatchView<'_>) -> Result<(), Violation> {
         let Some(write) = write_in(log, batch)? else {
             return Ok(());
@@ -174,7 +179,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// The next batch of a log is committed.
+    /// Records and checks the next committed batch of a log.
     pub(super) fn committed(
         &mut self,
         now: MonoMillis,
@@ -279,7 +284,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// A coordinator wants markers written.
+    /// Checks a coordinator's request to write markers.
     pub(super) fn markers_asked(&self, markers: &Markers) -> Result<(), Violation> {
         let state = self.ids.get(&markers.id).and_then(|id| id.state.as_ref());
         let is_commit = markers.is_commit;
@@ -292,7 +297,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// A leader acknowledges a write.
+    /// Checks a write that a leader acknowledges.
     pub(super) fn acknowledged(&self, write: usize) -> Result<(), Violation> {
         let it = &self.writes[write];
         ensure!(
@@ -303,7 +308,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// A transaction coordinator answers, whether the answer arrives or not.
+    /// Records and checks a transaction coordinator's answer, whether or not it reaches the client.
     pub(super) fn answered(
         &mut self,
         question: &Question,
@@ -361,7 +366,8 @@ impl Ledger {
         }
     }
 
-    /// A stable fetch, which was asked when the floor of the partition was `floor`, is answered with an offset or with none.
+    /// Checks the answer to a stable fetch. `floor` is the partition's floor at the time of the
+    /// request.
     pub(super) fn fetched(
         &self,
         fetched: &FetchedOffset,
@@ -381,7 +387,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// The coordinator has seen to what is due, and all that it has decided is committed. No timeout began before `not_before`.
+    /// Checks that no transaction is open beyond its timeout. The coordinator must have handled all
+    /// due deadlines and committed all its decisions. No timeout counts from before `not_before`.
     pub(super) fn check_timeouts(
         &self,
         now: MonoMillis,
@@ -401,7 +408,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// All is healed and every timeout is over: nothing is open. From now on a fetch has to see every commit.
+    /// Checks that nothing is open once all faults are healed and every timeout has passed. From
+    /// now on, a fetch must see every commit.
     pub(super) fn close(&mut self) -> Result<(), Violation> {
         let open = self.ids.values().find(|id| id.open.is_some());
         ensure!(

@@ -1,4 +1,5 @@
-//! A partition's log as its leader has it: batches as the node writes them, and the producer state that judges each append.
+//! A partition's log on its leader: batches in the node's format, and the producer state that
+//! validates each append.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -22,7 +23,7 @@ use crate::sim::check::Violation;
 pub(super) const OFFSETS: usize = 3;
 /// The position of the partition of `__transaction_state`, which is the last.
 pub(super) const STATES: usize = 4;
-/// More than a batch of a history has.
+/// Larger than any batch of a history.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// A batch could not be written or read.
@@ -84,7 +85,7 @@ impl Log {
         self.batches.len() - self.committed
     }
 
-    /// The checks of `PartitionLog::prepare` in its order, and then the append.
+    /// Runs the checks of `PartitionLog::prepare` in the same order, and then appends.
     pub(super) fn append(
         &mut self,
         mut bytes: Vec<u8>,
@@ -124,7 +125,8 @@ impl Log {
         Ok(Ok(Verdict::New))
     }
 
-    /// A follower takes over, with what is committed and any part of the rest. Whether a batch is lost.
+    /// Elects a follower, which has all committed batches and a random prefix of the rest. Returns
+    /// whether a batch was lost.
     pub(super) fn elect(&mut self, rng: &mut Rng) -> Result<bool, Violation> {
         let lost = rng.index(self.uncommitted_count() + 1);
         self.batches.truncate(self.batches.len() - lost);
@@ -137,7 +139,8 @@ impl Log {
         Ok(lost > 0)
     }
 
-    /// What the cleaner leaves of the first `count` batches of `__transaction_state`, as one batch. `None`: nothing.
+    /// The records that the cleaner leaves of the first `count` batches of `__transaction_state`,
+    /// as one batch. Returns `None` if none are left.
     pub(super) fn compacted(
         &self,
         count: usize,
@@ -170,7 +173,7 @@ pub(super) fn marker_in(batch: &BatchView<'_>) -> Result<Option<EndTxnMarker>, V
     read_first(batch, EndTxnMarker::decode).map(Some)
 }
 
-/// What `read` makes of the key and the value of a batch's first record.
+/// Applies `read` to the key and the value of a batch's first record.
 pub(super) fn read_first<T>(
     batch: &BatchView<'_>,
     read: impl FnOnce(Option<&[u8]>, Option<&[u8]>) -> Option<T>,

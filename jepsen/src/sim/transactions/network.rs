@@ -1,4 +1,4 @@
-//! What clients and brokers send each other, and when it arrives: at once, late, twice or never.
+//! The messages between clients and brokers, which arrive at once, late, twice or never.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +15,15 @@ use crate::sim::count::Counts;
 pub(super) struct Call {
     /// The transactional id.
     pub(super) id: usize,
-    /// No two instances have the same.
+    /// The instance's unique number.
     pub(super) instance: u64,
     pub(super) attempt: u64,
     /// The transaction that the client is in, as a position in the ledger.
     pub(super) transaction: Option<usize>,
 }
 
-/// A write, as a position in the ledger, with what its leader noted before it asked the coordinator.
+/// A write, by its index in the ledger, with the state that its leader noted before it asked the
+/// coordinator.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Verification {
     pub(super) write: usize,
@@ -35,11 +36,11 @@ pub(super) struct Verification {
 pub(super) struct Question {
     pub(super) call: Call,
     pub(super) operation: Operation,
-    /// `Some`: a leader asks for the client.
+    /// Set if a partition's leader asks on the client's behalf.
     pub(super) verification: Option<Verification>,
 }
 
-/// What a client hears.
+/// An answer to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     Done,
@@ -56,7 +57,7 @@ pub(super) struct Marker {
     pub(super) job: u64,
     pub(super) log: usize,
     pub(super) append: MarkerAppend,
-    /// How many transactions its producer epoch had begun when it was decided.
+    /// The number of transactions that its producer epoch had begun when the marker was decided.
     pub(super) begun: u64,
 }
 
@@ -113,7 +114,7 @@ impl Network {
         self.under_way.insert((at, self.sent), message);
     }
 
-    /// Takes out what has arrived.
+    /// Removes and returns the messages that have arrived.
     pub(super) fn arrived(&mut self, now: u64) -> impl Iterator<Item = Message> + use<> {
         let until = if self.is_healed { u64::MAX } else { now + 1 };
         let later = self.under_way.split_off(&(until, 0));
@@ -121,7 +122,7 @@ impl Network {
     }
 }
 
-/// From the time of one request to that of many transactions.
+/// A random delay, between the duration of one request and that of many transactions.
 fn delay(rng: &mut Rng) -> u64 {
     let longest = 100 << rng.below(8);
     rng.below(longest)

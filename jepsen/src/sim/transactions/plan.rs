@@ -1,6 +1,8 @@
-//! What a history of transactions is made of: who is there, and what happens with how long a wait before it.
+//! The plan of a history of transactions: its participants, and its events with the delay before
+//! each.
 //!
-//! Every seed draws its own probabilities, and every event carries the randomness of what follows from it.
+//! Every seed draws its own probabilities, and every event carries the seed for its own
+//! consequences.
 
 use ottla::coordinator::transaction::state::LAST_EPOCH;
 
@@ -50,7 +52,7 @@ pub(super) struct Plan {
     pub(super) events: Vec<Planned>,
 }
 
-/// Who is there, and how network and logs do. Probabilities are in percent.
+/// The participants, and the behaviour of the network and the logs. Probabilities are in percent.
 #[derive(Clone, Debug)]
 pub(super) struct Shape {
     /// For each transactional id, the epoch that it has in the log at the beginning, if it is there.
@@ -63,38 +65,39 @@ pub(super) struct Shape {
     pub(super) repeat: u64,
     /// Requests that go to the deposed coordinator, while there is one.
     pub(super) to_deposed: u64,
-    /// How likely a coordinator's batch is appended, or a high watermark moves, at a time.
+    /// The chance that a coordinator's batch is appended, or that a high watermark moves, in one
+    /// step.
     pub(super) progress: u64,
 }
 
-/// One thing that happens from outside.
+/// One external event.
 #[derive(Clone, Debug)]
 pub(super) struct Planned {
-    /// Milliseconds since the last one.
+    /// Milliseconds since the previous event.
     pub(super) wait: u64,
     pub(super) act: Act,
     pub(super) salt: u64,
 }
 
-/// What can happen. Clients and logs are positions.
+/// The kinds of events. Clients and logs are given by their indexes.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Act {
-    /// Every client does what it does next.
+    /// Every client takes its next step.
     Everybody,
     /// A new instance takes the client's place.
     Start(usize),
     Crash(usize),
-    /// A client waits no longer for its request to succeed.
+    /// A client abandons its request.
     GiveUp(usize),
     /// A consumer asks for stable offsets.
     Fetch,
     /// A log gets a new leader.
     Elect(usize),
-    /// The deposed coordinator learns that it is.
+    /// The deposed coordinator learns that it is deposed.
     EndDeposed,
-    /// Nothing is committed in a log for so many milliseconds.
+    /// A log commits nothing for this many milliseconds.
     Stall(usize, u64),
-    /// The wall clock jumps by so many milliseconds.
+    /// The wall clock jumps by this many milliseconds.
     Jump(i64),
 }
 
@@ -154,7 +157,7 @@ impl Simulated for Plan {
         let mut rng = Rng::new(seed);
         let shape = Shape::draw(&mut rng);
         let (calm, pauses, has_jumps) = (65 + rng.below(30), rng.below(30), rng.chance(40));
-        // About half of them find every client waiting.
+        // About half of the events have no effect, because every client is waiting.
         let count = 2 * (events + rng.index(events / 2 + 1));
         let planned = (0..count).map(|_| Planned {
             wait: wait(&mut rng, pauses),

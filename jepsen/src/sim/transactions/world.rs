@@ -1,4 +1,5 @@
-//! The world of a history: the events of the plan, and between them the rounds in which messages arrive and logs move on.
+//! The world of a history. It applies the plan's events, and between them runs rounds in which
+//! messages arrive and logs advance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,10 +29,10 @@ use crate::sim::trace::Trace;
 
 const WALL_BEGIN: i64 = 1_700_000_000_000;
 const ID_EXPIRATION: Duration = Duration::from_secs(40);
-/// Rounds in which a healed world finishes what is under way.
+/// The number of rounds that a healed world gets to finish its pending work.
 const SETTLING_ROUNDS: usize = 20;
 
-/// What the brokers were told.
+/// The brokers' settings.
 pub(super) struct Settings {
     pub(super) transactions: TransactionConfig,
     pub(super) groups: GroupConfig,
@@ -48,11 +49,11 @@ pub(super) struct World<'p> {
     pub(super) image: MetadataImage,
     pub(super) logs: [Log; STATES + 1],
     pub(super) coordinator: Coordinator<TransactionMachine, Question>,
-    /// The one before it, until it learns of the move. It commits nothing.
+    /// The previous coordinator, until it learns of the move. It commits nothing.
     pub(super) deposed: Option<Coordinator<TransactionMachine, Question>>,
     pub(super) groups: Coordinator<GroupMachine, Waiter>,
     pub(super) jobs: BTreeMap<u64, Job>,
-    /// Who waits until a data partition is committed up to an offset.
+    /// The requests that wait until a data partition is committed up to an offset.
     pub(super) waiting: Vec<(usize, Offset, Waiter)>,
     /// Those at `2 * id` and `2 * id + 1` share a transactional id.
     clients: Vec<Option<Client>>,
@@ -68,7 +69,7 @@ pub(super) struct World<'p> {
     story: Option<Vec<String>>,
 }
 
-/// What a shard may look at, with the settings of that name.
+/// Builds a shard's context, with the settings of the given name.
 macro_rules! cx {
     ($world:expr, $settings:ident) => {
         ottla::coordinator::core::Cx {
@@ -204,7 +205,7 @@ impl<'p> World<'p> {
         self.wall = self.wall.saturating_add(Duration::from_millis(millis));
     }
 
-    /// Whether it had an effect.
+    /// Applies an event, and returns whether it had an effect.
     fn act(&mut self, act: Act) -> Result<bool, Violation> {
         match act {
             Act::Everybody => {
@@ -240,7 +241,8 @@ impl<'p> World<'p> {
         self.clients[client] = Some(Client::new(client / 2, instance, version, &mut self.rng));
     }
 
-    /// Whether the client sent something. An id that has no instance gets one.
+    /// Runs one step of a client, and returns whether it sent something. Starts an instance if the
+    /// transactional id has none.
     fn step(&mut self, client: usize) -> bool {
         if self.clients[client].is_none() && self.clients[client ^ 1].is_none() {
             self.start(client);
@@ -313,7 +315,7 @@ impl<'p> World<'p> {
         Ok(())
     }
 
-    /// Whether there was one.
+    /// Ends the deposed coordinator, and returns whether there was one.
     fn end_deposed(&mut self) -> bool {
         let Some(deposed) = self.deposed.take() else {
             return false;
@@ -407,7 +409,7 @@ impl<'p> World<'p> {
         Ok(())
     }
 
-    /// The next batch of a log can't be lost any more.
+    /// Commits the next batch of a log, so that it can no longer be lost.
     fn commit(&mut self, position: usize) -> Result<(), Violation> {
         let log = &mut self.logs[position];
         let (bytes, end) = &log.batches[log.committed];

@@ -1,4 +1,5 @@
-//! Operations of which each comes before the other. Kafka promises little here, so most of it is allowed.
+//! Cycles, in which each operation comes before the other. Kafka guarantees little here, so most of
+//! them are allowed.
 
 use ottla_jepsen::history::{Action, Index, Key, Kind, MicroOp, Operation, Process, Verb};
 use ottla_jepsen::w1::{Class, Dependency};
@@ -29,7 +30,7 @@ fn g1c(story: &mut Story) {
     story.expect_cycle(Class::G1c, &cycle);
 }
 
-/// A send that began after another had ended stands before it.
+/// A send that began after another had ended precedes it in the log.
 fn g0_realtime(story: &mut Story) {
     story.swap_sends(10, 7, 8);
     let (first, second) = (story.sent(10, 8), story.sent(10, 7));

@@ -1,4 +1,4 @@
-//! Polls that pass over records or go back.
+//! Polls that skip records or go backwards.
 
 use ottla_jepsen::history::{Action, Key, Note, Process};
 use ottla_jepsen::w1::Class;
@@ -83,7 +83,7 @@ fn nonmonotonic_poll(story: &mut Story) {
     story.expect_pair(Class::NonmonotonicPoll, 10, pair, &[before, end], 0);
 }
 
-/// The reader was assigned key 11 anew and key 10 again: only key 11 may start over.
+/// The reader was assigned key 11 anew, but kept key 10. Only key 11 may start over.
 fn nonmonotonic_poll_of_kept_key(story: &mut Story) {
     let before = story.polled(READER, 10, 17);
     let last_poll = story.operations.iter().rposition(|operation| {
@@ -96,7 +96,8 @@ fn nonmonotonic_poll_of_kept_key(story: &mut Story) {
     story.expect_pair(Class::NonmonotonicPoll, 10, pair, &[before, end], -12);
 }
 
-/// What an aborted transaction polls is judged, and moves nothing: the poll after it is right.
+/// The poll of an aborted transaction is judged, but does not move the position, so the next poll
+/// is correct.
 fn nonmonotonic_poll_in_aborted(story: &mut Story) {
     let end = story.sent(10, 16);
     let before = story.polled(13, 11, 4);

@@ -1,4 +1,4 @@
-//! Sends that do not go forward, or not at once.
+//! Sends whose offsets go backwards, or are not consecutive.
 
 use ottla_jepsen::history::{Action, Kind};
 use ottla_jepsen::w1::{Class, Dependency};
@@ -12,7 +12,7 @@ pub(super) const ALL: &[Mutation] = &[
     ("nonmonotonic-send", nonmonotonic_send),
 ];
 
-/// One operation's two sends stand the other way round.
+/// One operation's two sends are in the opposite order in the log.
 fn int_nonmonotonic_send(story: &mut Story) {
     let end = story.sent(10, 3);
     for position in [story.begin_of(end), end] {
@@ -25,8 +25,8 @@ fn int_nonmonotonic_send(story: &mut Story) {
     story.expect_pair(Class::IntNonmonotonicSend, 10, pair, &[end], -1);
 }
 
-/// A transaction's value stands between those of an operation that ended before it began: allowed, and so is the
-/// cycle of writes that it makes.
+/// A transaction's value lies between those of an operation that ended before it began. That is
+/// allowed, and so is the resulting cycle of writes.
 fn int_send_skip(story: &mut Story) {
     story.swap_sends(10, 4, 5);
     let (outer, inner) = (story.sent(10, 3), story.sent(10, 4));
@@ -35,7 +35,7 @@ fn int_send_skip(story: &mut Story) {
     story.expect_cycle(Class::G0, &cycle);
 }
 
-/// A producer's later send stands before its earlier one.
+/// A producer's later send precedes its earlier one in the log.
 fn nonmonotonic_send(story: &mut Story) {
     story.swap_sends(10, 14, 15);
     let (first, second) = (story.sent(10, 15), story.sent(10, 14));

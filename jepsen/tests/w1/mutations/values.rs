@@ -1,4 +1,4 @@
-//! Values that are lost, doubled, out of nowhere or read too early.
+//! Values that are lost, duplicated, never sent or read too early.
 
 use ottla_jepsen::history::Kind;
 use ottla_jepsen::w1::{Class, Dependency};
@@ -82,7 +82,8 @@ fn lost_half_of_unknown_transaction(story: &mut Story) {
     story.expect_skips(11, 3, 5, 2);
 }
 
-/// Two failed operations polled the value; to the rest it is as good as lost. The one on key 11 counts for nothing.
+/// Only failed operations polled the value, so it still counts as lost. Their polls of key 11 are
+/// ignored.
 fn lost_but_for_failed_reader(story: &mut Story) {
     let failed = story.sent(10, 16);
     story.drop_reads(11, &[4], &[Kind::Ok, Kind::Info]);
@@ -112,7 +113,8 @@ fn duplicate(story: &mut Story) {
     );
 }
 
-/// A retry appended the last value again. It counts at its last place, so those who read the first passed over it.
+/// A retry appended the last value again. The value counts at its last offset, so the readers of
+/// the first copy appear to skip.
 fn duplicate_at_tail(story: &mut Story) {
     let [first, second] = story.finals;
     let copies = [(19, 17), (20, 17)];
@@ -127,7 +129,7 @@ fn duplicate_at_tail(story: &mut Story) {
     assert!(before < again, "the skips are those of three readers");
 }
 
-/// One reader sees the value of a send that nobody answered where the others see another.
+/// One reader sees the value of an unanswered send at an offset where the others see another value.
 fn inconsistent_between_readers(story: &mut Story) {
     let records = [(14, 11), (15, 14), (16, 15)];
     let second = story.set_records(story.finals[1], 10, 13, &records);
@@ -141,7 +143,7 @@ fn inconsistent_between_readers(story: &mut Story) {
     story.expect_no_order(10);
 }
 
-/// The sender was told the offset of the value behind.
+/// The sender received the offset of the next value.
 fn inconsistent_with_acknowledgement(story: &mut Story) {
     story.set_told(10, 7, 9);
     let reader = story.polled(READER, 10, 7);
@@ -173,7 +175,8 @@ fn inconsistent_zero_offset(story: &mut Story) {
     story.expect_no_order(10);
 }
 
-/// What a failed operation polled counts too. The aborted value has no other place, so it is no duplicate.
+/// The poll of a failed operation counts too. The aborted value has no other offset, so it is not a
+/// duplicate.
 fn inconsistent_for_failed_reader(story: &mut Story) {
     let failed = story.sent(10, 16);
     *story.records(failed, 11) = vec![record((4, 2))];
@@ -203,11 +206,11 @@ fn truncated_after_acknowledgement(story: &mut Story) {
     );
     story.expect_unseen(10, &[14, 15]);
     story.expect_no_order(10);
-    // Of the two that stand at one offset, nobody reads the first one any more.
+    // No client reads the first of the two values that share the offset any more.
     story.expect_lost(10, 14, 17);
 }
 
-/// Once it was seen, the aborted value has a place in the log, which the other readers pass over.
+/// Once it was seen, the aborted value has a place in the log, which the other readers skip.
 fn g1a_for_one_reader(story: &mut Story) {
     let end = story.polled(READER, 10, 7);
     story.records(end, 10).insert(0, record((6, 6)));
@@ -240,7 +243,8 @@ fn g1a_wrong_fail(story: &mut Story) {
     story.expect_records(Class::G1a, 10, &[(8, 7)], &operations);
 }
 
-/// A failed reader of an aborted value accuses nobody, but shows that others passed over a place.
+/// A failed operation that reads an aborted value is not an anomaly, but it shows that other
+/// readers skipped an offset.
 fn aborted_record_for_failed_reader(story: &mut Story) {
     let failed = story.sent(10, 16);
     let records = story.records(failed, 11);

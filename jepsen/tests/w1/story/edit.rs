@@ -23,7 +23,8 @@ impl Story {
         &mut polled[at].1
     }
 
-    /// Sets what one process's poll returned, found by a value that it holds now.
+    /// Replaces the records that a process's poll returned. The poll is found by a value that it
+    /// currently holds.
     pub(crate) fn set_records(
         &mut self,
         process: u64,
@@ -36,7 +37,7 @@ impl Story {
         end
     }
 
-    /// Values that no poll returns any more, for the outcomes named.
+    /// Removes these values from the polls of all operations with one of the given outcomes.
     pub(crate) fn drop_reads(&mut self, key: u64, values: &[i64], outcomes: &[Kind]) {
         for operation in &mut self.operations {
             let Action::MicroOps(_, micro_ops) = &mut operation.action else {
@@ -57,7 +58,7 @@ impl Story {
         }
     }
 
-    /// A record behind the one with value `after`, for every poll that returned that one last.
+    /// Appends a record to every poll whose last record has the value `after`.
     pub(crate) fn append_reads(&mut self, key: u64, after: i64, added: (u64, i64)) {
         for end in 0..self.operations.len() {
             let last = records_of(&self.operations[end], key).last();
@@ -67,7 +68,7 @@ impl Story {
         }
     }
 
-    /// Two values of a key whose senders change places; the log stays as it was.
+    /// Swaps the senders of two values of a key. The log stays as it was.
     pub(crate) fn swap_sends(&mut self, key: u64, first: i64, second: i64) {
         let told = [self.told(key, first), self.told(key, second)];
         for operation in &mut self.operations {
@@ -96,7 +97,7 @@ impl Story {
         }
     }
 
-    /// What the sender was told of a value's place.
+    /// Changes the offset that a value's sender received.
     pub(crate) fn set_told(&mut self, key: u64, value: i64, told: u64) {
         let end = self.sent(key, value);
         let Action::MicroOps(_, micro_ops) = &mut self.operations[end].action else {
@@ -115,7 +116,7 @@ impl Story {
         }
     }
 
-    /// The operation that ends at `end` happens behind `later` instead.
+    /// Moves the operation that ends at `end`, so that it happens just after `later`.
     pub(crate) fn move_behind(&mut self, end: usize, later: usize) {
         let begin = self.begin_of(end);
         let moved = [self.operations[begin].clone(), self.operations[end].clone()];
@@ -125,7 +126,7 @@ impl Story {
         self.renumber();
     }
 
-    /// Operations that happen behind another.
+    /// Inserts operations after the one at `position`.
     pub(crate) fn insert_behind(
         &mut self,
         position: usize,
@@ -141,7 +142,7 @@ impl Story {
         self.renumber();
     }
 
-    /// The history without one event.
+    /// Removes one event from the history.
     pub(crate) fn remove(&mut self, position: usize) {
         self.operations.remove(position);
         self.renumber();

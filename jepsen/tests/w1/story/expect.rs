@@ -1,4 +1,4 @@
-//! What a checker has to say of the history as it stands now.
+//! The anomalies that a checker must find in the edited history.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ fn sighting(record: Record) -> Sighting {
 
 impl Story {
     fn expect(&mut self, class: Class, evidence: Evidence) {
-        // What a run may show is a property of the class alone, except with groups.
+        // Whether an anomaly is allowed depends only on its class, except with groups.
         let allowed = matches!(class.name().as_bytes(), [b'G', b'0' | b'1', ..])
             && class != Class::G1a
             || class == Class::IntSendSkip;
@@ -138,13 +138,13 @@ impl Story {
         self.keys_without_order.push(Key(key));
     }
 
-    /// Polls may pass over values after all.
+    /// Marks the expected anomalies of this class as allowed.
     pub(crate) fn allow(&mut self, class: Class) {
         let found = self.anomalies.iter_mut().filter(|a| a.class == class);
         found.for_each(|anomaly| anomaly.allowed = true);
     }
 
-    /// The verdict that the history deserves.
+    /// The expected verdict.
     pub(crate) fn verdict(&self) -> Verdict {
         let mut anomalies = self.anomalies.clone();
         anomalies.sort();

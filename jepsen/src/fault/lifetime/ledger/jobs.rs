@@ -4,14 +4,15 @@ use super::{Fact, Finding, Ledger, RecordId, Rule, Truth};
 use crate::fault::lifetime::topics::JOBS;
 
 impl Ledger {
-    /// Books that a worker accepts these jobs. `truth` is `Maybe` until the broker has answered.
+    /// Records that a worker accepts these jobs. `truth` is `Maybe` until the broker has answered.
     pub(in crate::fault::lifetime) fn finish_jobs(&mut self, jobs: &[RecordId], truth: Truth) {
         for id in jobs {
             self.set(Fact::Finished(JOBS, *id), truth);
         }
     }
 
-    /// A command has named the queue as one whose finished jobs the promoted site does not know.
+    /// Allows finished jobs to be delivered again. Called when a command has reported that the
+    /// promoted site does not know which jobs are finished.
     pub(in crate::fault::lifetime) fn allow_repeated_jobs(&mut self) {
         let mut finished: Vec<_> = (0..self.entries.len()).collect();
         finished.retain(|id| self.truth(Fact::Finished(JOBS, *id)) == Truth::Yes);

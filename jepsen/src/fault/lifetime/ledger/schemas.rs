@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Fact, Finding, Ledger, Rule, Tick, Truth};
 use crate::fault::lifetime::topics::SCHEMAS;
 
-/// A reversal names at most so many schemas.
+/// The maximum number of schemas that a reversal names.
 const NAMED_MAX: usize = 100;
 
 /// A version of a subject, as the registry lists it. Each schema is sent once, and its number determines its text and its subject.
@@ -20,7 +20,7 @@ pub(in crate::fault::lifetime) struct Listed {
 }
 
 impl Ledger {
-    /// Books a schema before it is sent, and returns its number.
+    /// Records a schema before it is sent, and returns its number.
     pub(in crate::fault::lifetime) fn send_schema(&mut self) -> usize {
         let number = self.schema_ids.len();
         self.schema_ids.push(None);
@@ -33,7 +33,8 @@ impl Ledger {
         self.set(Fact::Schema(schema.number), Truth::Yes);
     }
 
-    /// A site that has returned to a copy of its disks cannot know which ids it has given out since.
+    /// Forgets the ids of undone schemas. A site that has returned to a copy of its disks cannot
+    /// know which ids it has assigned since.
     pub(in crate::fault::lifetime) fn forget_undone_ids(&mut self) {
         for undone in [Truth::No, Truth::Maybe]
             .map(|truth| self.schemas(truth))
@@ -93,7 +94,8 @@ impl Ledger {
         })
     }
 
-    /// A listed schema must stay, and one that has gone must stay away. A request without an answer may still take effect.
+    /// Resolves uncertain schemas after a listing. A listed schema must stay, and one that has gone
+    /// must not return. A request without an answer may still take effect.
     pub(in crate::fault::lifetime) fn confirm_schemas(&mut self, listed: &[Listed]) {
         for schema in listed {
             self.acknowledge_schema(*schema);

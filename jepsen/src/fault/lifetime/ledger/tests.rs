@@ -169,7 +169,8 @@ fn a_lost_tombstone_names_its_key() {
     );
 }
 
-/// A new leader still had a value that the old one had compacted away, and the group seemed to have skipped it.
+/// A new leader may still have a value that the old leader had compacted away. The group must not
+/// be blamed for skipping that value.
 #[test]
 fn a_group_need_not_have_read_a_value_that_compaction_may_remove() {
     let mut ledger = with_keys(&[1, 2, 1]);

@@ -15,7 +15,7 @@ pub(super) struct Transaction {
 }
 
 impl Ledger {
-    /// Books the request to commit these records, before it is sent.
+    /// Records the request to commit these records, before it is sent.
     pub(in crate::fault::lifetime) fn send_commit(
         &mut self,
         producer_id: i64,
@@ -47,7 +47,7 @@ impl Ledger {
             .retain(|one| one.at <= since || !selects(one.producer_id));
     }
 
-    /// The selected records no longer share the fate of their transactions.
+    /// Exempts the selected records from the all-or-nothing rule of their transactions.
     pub(super) fn detach(&mut self, selects: impl Fn(&Entry) -> bool) {
         for transaction in &mut self.transactions {
             transaction

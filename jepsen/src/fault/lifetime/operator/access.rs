@@ -26,7 +26,7 @@ pub(super) const READERS: [&str; 2] = ["analyst", "auditor"];
 pub(super) const GUEST: &str = "guest";
 const PASSWORDS: [&str; 2] = ["first.password", "second.password"];
 const SECRET: &str = "the-shared-secret-of-the-cluster.secret";
-/// A mirror has compared the users after this time.
+/// The time after which a mirror has certainly compared the users.
 const SYNC_MS: u64 = 2500;
 /// The file with the administrator's login for mirrors.
 pub(super) const PROPERTIES: &str = "admin.properties";
@@ -156,7 +156,7 @@ impl Operator<'_> {
         self.change(&facts, &commands)
     }
 
-    /// The password that certainly opens the guest's login on the active site.
+    /// The password with which the guest can certainly log in to the active site.
     fn guest_password(&self) -> Option<&'static str> {
         PASSWORDS
             .into_iter()
@@ -198,7 +198,8 @@ impl Operator<'_> {
         })
     }
 
-    /// Unlike a deleted guest, whom the mirror has to name.
+    /// Whether the guest exists and may have different passwords on the two sites. A deleted guest
+    /// does not count, because the mirror has to report that difference.
     pub(super) fn guest_password_may_differ(&self) -> bool {
         self.guest_password().is_some() && self.guest_may_differ()
     }
@@ -283,7 +284,8 @@ impl Operator<'_> {
         Ok(facts)
     }
 
-    /// Whatever is wrong with other nodes, a broker with the right settings must not let a reader change the cluster.
+    /// Checks that a broker with the right settings does not let a reader change the cluster,
+    /// whatever is wrong with other nodes.
     pub(super) fn check_intruder_is_refused(&self) -> Result<()> {
         let topic = CreatableTopic::default()
             .with_name(text("forbidden").into())

@@ -15,9 +15,9 @@ use crate::fault::lifetime::readers::position;
 use crate::fault::lifetime::topics::{ADDED_PARTITIONS, JOBS, SHORT_RETENTION_MS, Topic, names};
 use crate::fault::lifetime::{Deadline, pause, retry};
 
-/// A cluster may call itself healthy for at most so many seconds while a partition does not work.
+/// The number of seconds for which a cluster may report itself healthy while a partition fails.
 const UNNOTICED_SECONDS: u32 = 25;
-/// A change of the metadata has reached all nodes of a healthy cluster after so many seconds.
+/// The number of seconds within which a metadata change reaches all nodes of a healthy cluster.
 const SPREAD_SECONDS: u32 = 10;
 
 /// A request that still fails after the cures is a finding too.
@@ -142,7 +142,7 @@ impl Operator<'_> {
                 && hesitation.has_passed()
             {
                 self.shell.note(error);
-                // Some problems appear only when a client meets them.
+                // Some problems appear only once a client runs into them.
                 self.cure(self.active)?;
                 if let Some(OpenTransaction(offset)) =
                     error.downcast_ref().filter(|_| self.faults.has_recovered)

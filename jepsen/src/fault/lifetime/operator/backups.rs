@@ -22,7 +22,8 @@ pub(super) struct Backup {
 
 impl Operator<'_> {
     pub(super) fn back_up(&mut self) -> Result<bool> {
-        // A single node would date the backup by its wrong clock, and then rightly report it for years.
+        // A single node would timestamp the backup with its wrong clock, and then rightly report a
+        // problem with that backup for years.
         if self.faults.kinds.contains(&Kind::WrongClock) && !self.plan.has(Feature::Replication) {
             return Ok(false);
         }

@@ -14,9 +14,10 @@ use crate::fault::lifetime::ledger::Rule;
 use crate::fault::lifetime::topics::{self, Topic};
 use crate::fault::lifetime::{Deadline, pause};
 
-/// Most problems end by themselves, so the operator waits for so many seconds before each round of cures.
+/// The operator's wait in seconds before each round of cures, because most problems resolve
+/// themselves.
 const HESITATION: u32 = 3;
-/// The operator waits longer before a cure that can give records up.
+/// The operator waits longer before a cure that can discard records.
 const LONG_HESITATION: u32 = 8;
 /// A broker that was sidelined repeatedly needs minutes to return.
 const CURED_WITHIN: u32 = 2 * PATIENCE;

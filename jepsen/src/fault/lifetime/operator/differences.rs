@@ -1,4 +1,5 @@
-//! The differences between the sites that the commands name. The ledger accepts no others at a promoted site.
+//! The differences between the sites that the commands report. The ledger accepts no other
+//! differences at a promoted site.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -31,7 +32,8 @@ impl Named {
 }
 
 impl Operator<'_> {
-    /// Books what the site that has just become active may lack. `period` is the time in which its copy was last complete.
+    /// Records in the ledger what the newly active site may lack. `period` is the time in which its
+    /// copy was last complete.
     pub(super) fn accept_differences(&self, named: &Named, period: &RangeInclusive<Tick>) {
         if !named.has(GUEST) {
             self.ledger().expect_logins(self.active, period);

@@ -1,4 +1,5 @@
-//! Causes the faults, and ends them. A fault lasts until the next audit, or until an action needs a whole cluster.
+//! Injects and clears the faults. A fault lasts until the next audit, or until an action needs an
+//! intact cluster.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -37,7 +38,7 @@ pub(super) struct Faults {
     pub(super) destroyed: Option<i32>,
     /// The node with wrong settings, and one bit for each of its [`MISTAKES`].
     pub(super) misconfigured: Option<(i32, u64)>,
-    /// Where the store or the object belongs that has been moved away.
+    /// The original paths of the store and of the object that a fault has moved away.
     pub(super) hidden_store: Option<PathBuf>,
     hidden_object: Option<PathBuf>,
 }
@@ -51,7 +52,8 @@ impl Faults {
         !kind.is_fault() || self.kinds.len() < FAULTS_MAX && !self.kinds.iter().any(clashes)
     }
 
-    /// What a node's configuration has in place of a setting.
+    /// Applies the node's configuration mistakes to a `KEY=VALUE` pair. Returns `None` if the
+    /// setting is left out.
     pub(super) fn garble(&self, node: i32, pair: String) -> Option<String> {
         let bits = self
             .misconfigured
@@ -160,7 +162,8 @@ impl Operator<'_> {
         self.cluster.network().close(node, port, direction, how)
     }
 
-    /// The node stops cleanly first. After a crash, it could not tell damage at the end of a log from an unfinished write.
+    /// Damages a node's files after a clean stop. After a crash, the node could not tell damage at
+    /// the end of a log from an unfinished write.
     fn damage_files(&mut self, node: i32) -> Result<()> {
         self.heal()?;
         self.stop(node)?;
@@ -172,7 +175,8 @@ impl Operator<'_> {
         self.start(&[node])
     }
 
-    /// The manual allows this only while all other nodes run.
+    /// Restarts a node from an older copy of its disk. The manual allows this only while all other
+    /// nodes run.
     fn return_to_old_disk(&mut self, node: i32) -> Result<()> {
         self.heal()?;
         let copied_at = self.ledger().now();
@@ -261,7 +265,7 @@ impl Operator<'_> {
         self.cure(self.active)
     }
 
-    /// All nodes of the active site die under load, and whatever was wrong with their machines ends.
+    /// Kills all nodes of the active site under load, and clears the faults of their machines.
     pub(super) fn lose_site(&mut self) -> Result<()> {
         self.shell.note("all nodes of the active site are killed");
         self.kill_all(self.active)?;

@@ -23,7 +23,8 @@ pub(super) struct Mirror {
     state: State,
     /// The last time at which an audit has found everything on the standby.
     pub(super) synced_at: Tick,
-    /// What the status named at that time. A standby that has lost its source may no longer be able to name it.
+    /// The differences that the status reported at that time. A standby that has lost its source
+    /// may no longer be able to report them.
     pub(super) named: Named,
     /// Whether the active site was restored, recovered or replaced since then, so that it may contradict the copy.
     pub(super) has_lost_source: bool,
@@ -45,7 +46,8 @@ struct Failover {
     at: Tick,
     /// The acknowledged records that the new site lacks. The reversal has to name them.
     lost: Vec<Entry>,
-    /// The same for schemas. It is `None` if the registry's topic had not reached the new site.
+    /// The schemas that the new site lacks. `None` if the registry's topic had not reached that
+    /// site.
     lost_schemas: Option<Vec<Listed>>,
     /// The commands that remove from the old site the topics and ACLs that may never have reached the new one.
     /// The reversal of an ordinary mirror keeps those.
@@ -61,7 +63,8 @@ impl Mirror {
         matches!(self.state, State::Following)
     }
 
-    /// The active site has lost the record of its promotion, so no reversal is possible.
+    /// Called when the active site has lost the record of its promotion, so that no reversal is
+    /// possible.
     pub(super) fn forget_promotion(&mut self) {
         if !self.has_standby() {
             self.state = State::Absent;
@@ -87,7 +90,8 @@ impl Operator<'_> {
         self.plan.has(Feature::ExactStandby) && self.is_upgraded
     }
 
-    /// Makes the mirror that an older release has created a standby, once both sites are upgraded.
+    /// Converts the mirror that an older release created into a standby, once both sites are
+    /// upgraded.
     pub(super) fn convert_mirror(&self) -> Result<()> {
         if self.is_exact() && self.mirror.has_standby() {
             self.insist(
@@ -388,7 +392,8 @@ impl Operator<'_> {
 
     fn create_reversed(&self) -> Result<Value> {
         if !self.knows("mirror switch")? {
-            // Such a release does not replace the mirror of an earlier promotion.
+            // A release without `mirror switch` does not replace the mirror of an earlier
+            // promotion.
             self.ottla(self.standby(), &format!("mirror delete {MIRROR} --yes"))?;
         }
         self.insist(self.standby(), &self.mirror_creation(true))

@@ -71,7 +71,8 @@ impl Operator<'_> {
             self.stop_load();
         }
         self.convert_mirror()?;
-        // A mirror notices only the changes of passwords after the upgrade, so the manual asks for equal ones now.
+        // A mirror notices only the password changes made after the upgrade, so the manual asks for
+        // equal passwords at this point.
         if self.mirror.has_standby() && self.guest_password_may_differ() {
             self.repeat_guest_on_standby()?;
         }
@@ -141,7 +142,8 @@ impl Operator<'_> {
         self.audit().map(|()| true)
     }
 
-    /// All nodes but one lose their disks. The survivor is that of the latest fault, so it is often behind.
+    /// Wipes the disks of all nodes but one, and recovers the quorum. The survivor is the node of
+    /// the latest fault, so it is often behind.
     pub(super) fn recover_quorum(&mut self) -> Result<bool> {
         if !self.plan.has(Feature::Replication) {
             return self.recover_without_metadata();

@@ -58,7 +58,8 @@ impl Operator<'_> {
         }
     }
 
-    /// Follows the advice of a refusal if the cluster's past explains it. Returns the error in any case, so that the caller tries again.
+    /// Follows the advice in the registry's error if the cluster's history explains that error.
+    /// Always returns the error, so that the caller retries.
     fn cure_registry<T>(&self, site: usize, error: anyhow::Error) -> Result<T> {
         self.shell.note(&error);
         let has_recovered = self.faults.has_recovered && site == self.active;

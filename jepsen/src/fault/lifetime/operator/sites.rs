@@ -26,7 +26,7 @@ const SETTINGS: &str = "log.retention.check.interval.ms=1000 log.cleaner.backoff
     offsets.topic.num.partitions=2 transaction.state.log.num.partitions=2 delete.topic.retention.free.percent=0 \
     group.share.min.record.lock.duration.ms=1000";
 const STORE_SETTINGS: &str = "remote.log.manager.task.interval.ms=1000 remote.storage.sweep.interval.ms=3000 backup.retention.ms=30d";
-/// The operator gives up on a command after so many seconds while a fault lasts.
+/// The timeout in seconds for the operator's commands while a fault lasts.
 const IMPATIENCE: u32 = 8;
 
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub(super) struct Site {
     pub(super) spare: i32,
     pub(super) is_grown: bool,
     pub(super) needs_scrub: bool,
-    /// The cluster's directory in the store, as the operator has noted it before a loss of the metadata.
+    /// The cluster's prefix in the store, which the operator noted before the metadata were lost.
     pub(super) prefix: String,
     pub(super) backups: Vec<Backup>,
 }
@@ -299,7 +299,7 @@ impl Operator<'_> {
         Ok(self.ottla(self.active, words)?.is_ok)
     }
 
-    /// Runs a command against the active site that may fail only after a fault.
+    /// Runs a command against the active site. The command may fail only after a fault.
     pub(super) fn demand(&self, words: &str) -> Result<Option<Value>> {
         if self.faults.kinds.is_empty() {
             self.insist(self.active, words).map(Some)

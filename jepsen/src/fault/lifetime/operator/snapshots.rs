@@ -24,7 +24,7 @@ use crate::lossy::remove_dir;
 
 /// A process that was sent `SIGSTOP` has finished its system calls after this time.
 const FREEZE_MS: u64 = 200;
-/// The mirror gets this time for several syncs, in which it must change nothing.
+/// The time allowed for several syncs of the mirror, during which it must change nothing.
 const TEMPTATION_MS: u64 = 3000;
 
 #[derive(Debug)]
@@ -124,7 +124,8 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// The standby has what the return undoes. It has to object, and to keep all of it until the operator decides.
+    /// Returns to a snapshot while the standby has the records that this undoes. The mirror must
+    /// stop, and the standby must keep everything until the operator decides.
     fn return_under_mirror(&mut self, snapshot: Snapshot) -> Result<()> {
         let pauses = self.rng.chance(50);
         // The audit writes to every partition, so each copy has records that the snapshot lacks.
@@ -181,7 +182,8 @@ impl Operator<'_> {
         Ok(seen)
     }
 
-    /// Writes until each log is longer than its copy, so that the offsets do not give the new history away.
+    /// Writes until each log is longer than its copy, so that the offsets alone do not reveal the
+    /// new history.
     fn overtake(&self, standby: &BTreeSet<Seen>) -> Result<()> {
         let mut writer = self.writer();
         let partitions = self.partitions();

@@ -63,7 +63,8 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// Looks the topic's id up for the load. If no node knows it yet, the next audit finds it.
+    /// Looks up the topic's id for the load. If no node knows the topic yet, the next audit finds
+    /// it.
     pub(super) fn use_new_topic(&mut self, topic: Topic) {
         self.stop_load();
         let mut client = self.client(self.active);
