@@ -7,7 +7,7 @@
 //!   lost or unclear proposals, snapshots, and nodes that are slow to follow.
 //! - A history is determined entirely by a plan of faults and client operations, which is drawn
 //!   from a seed. The same plan gives the same history step by step, as its trace hash confirms.
-//! - After every step, the simulator checks the invariants of ARCHITECTURE.md (R, M, S) and the
+//! - After every step, the simulator checks the invariants R, M and S (docs/internals) and the
 //!   rules that `check` names. At the end it heals all faults, and the cluster has to converge.
 //! - `policy` makes the main topic of some histories a mirrored or a tiered one.
 //! - `disks` adds damage to the files, and plays the scrubber and the repair task.

@@ -1,5 +1,5 @@
 //! The checks after every step: the invariants R and S of the replicas, M of the metadata, and Q3
-//! (ARCHITECTURE.md). Some rules that follow from them are reported by name:
+//! (docs/internals/invariants.md). Some rules that follow from them are reported by name:
 //!
 //! - `loss`: a leader that was elected cleanly has every record that was committed or acknowledged with `acks=all`.
 //! - R14: a leader that replaces a running one also has every record that the latter acknowledged with `acks=1`.
