@@ -6,9 +6,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 HERE = Path(__file__).parent
-SERVERS = ["ottla", "Kafka", "NATS"]
+SERVERS = ["ottla", "Kafka"]
+#: A number at the start of a cell. A space separates its thousands.
+NUMBER = r"([\d.]+(?: \d{3})?)"
 PANEL_WIDTH = 310
-PANEL_HEIGHT = 140
+PANEL_HEIGHT = 116
 LONGEST_BAR = 180
 
 
@@ -22,11 +24,11 @@ class Panel(NamedTuple):
 
 
 PANELS = [
-    Panel("Producing records of 1 KiB", "1 000 records a second; more is better", "produce 1 KiB", r"([\d.]+)k"),
-    Panel("Consuming records of 1 KiB", "1 000 records a second; more is better", "consume 1 KiB", r"([\d.]+)k"),
-    Panel("Producing to three nodes", "1 000 records a second; more is better", "produce 1 KiB, 3 nodes", r"([\d.]+)k"),
-    Panel("CPU time for producing", "seconds per GB; less is better", "produce 1 KiB", r".*\(([\d.]+)\)"),
-    Panel("Peak memory", "MiB; less is better", "Peak memory during these rows", r"([\d.]+) MiB"),
+    Panel("Small records with TLS", "CPU µs for each; less is better", "Services", NUMBER),
+    Panel("The same on three nodes", "CPU µs for each; less is better", "Services, 3 nodes", NUMBER),
+    Panel("Rate with p99 below 50 ms", "records a second; more is better", "Records a second with a p99 below 50 ms", NUMBER),
+    Panel("Large batches with TLS", "CPU seconds per GB; less is better", "Bulk produce", NUMBER),
+    Panel("Peak memory", "MiB; less is better", "Peak memory, MiB", NUMBER),
     Panel("Failover after kill -9", "median seconds, Java; less is better", "Java 4.4", r"([\d.]+),"),
 ]
 
@@ -40,7 +42,7 @@ def figures(page: str, panel: Panel) -> list[float]:
         figure = re.match(panel.pattern, cell)
         if not figure:
             raise SystemExit(f"the cell {cell!r} in the row {panel.row!r} does not match {panel.pattern}")
-        values.append(float(figure[1]))
+        values.append(float(figure[1].replace(" ", "")))
     return values
 
 
@@ -63,7 +65,7 @@ def main() -> None:
     lines = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}"',
         '     font-family="sans-serif" font-size="14" fill="#1f2328">',
-        "<title>ottla, Kafka and NATS on two cores</title>",
+        "<title>ottla and Kafka on two cores</title>",
         # An image cannot see the theme of the page around it, so it brings its own background.
         '<rect width="100%" height="100%" rx="8" fill="#f6f8fa"/>',
     ]
@@ -73,7 +75,7 @@ def main() -> None:
         lines.extend(draw(panel, figures(page, panel)))
         lines.append("</g>")
     lines.append("</svg>")
-    (HERE / "benchmarks.svg").write_text("\n".join(lines) + "\n")
+    (HERE / "benchmarks.svg").write_text("\n".join(lines) + "\n", encoding="utf-8")
 
 
 if __name__ == "__main__":
