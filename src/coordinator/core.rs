@@ -71,7 +71,7 @@ pub enum Event<Request> {
     Metadata(Vec<Arc<str>>),
     /// The batch has been appended to this leader's log. The offset is the batch's last offset plus one.
     Appended(BatchId, Offset),
-    /// The log has rejected a transactional batch because of its producer's state. Later batches are still appended.
+    /// The log has refused a transactional batch because of its producer's state. Later batches are still appended.
     Refused(BatchId, ProducerError),
     /// All records below this offset are committed.
     Committed(Offset),

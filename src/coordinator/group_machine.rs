@@ -147,7 +147,7 @@ impl Machine for GroupMachine {
         }
         self.handle(cx, Event::Ask(ask, request));
         self.update_stats_of_changed_groups();
-        self.accounts.charge_unowned_memory_to_client(&id, caller);
+        self.accounts.charge_if_unowned(&id, caller);
     }
 
     fn work_done(&mut self, _: &Cx<'_>, work: Infallible) {
@@ -201,10 +201,7 @@ impl Machine for GroupMachine {
                 })),
             }
         }
-        let due = self
-            .pacer
-            .queue_and_take_due_responses(cx.now, paced)
-            .into_iter();
+        let due = self.pacer.pace(cx.now, paced).into_iter();
         outputs.extend(due.map(|(ask, response)| Output::Answer(ask, response)));
         Ok(outputs)
     }

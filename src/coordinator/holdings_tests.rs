@@ -1,4 +1,4 @@
-//! Tests how the group and transaction coordinators charge memory to clients, and which requests they reject at the memory limit.
+//! Tests how the group and transaction coordinators charge memory to clients, and which requests they refuse at the memory limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -113,8 +113,8 @@ impl<M: Machine<Settings: Default>> World<M> {
 }
 
 impl World<GroupMachine> {
-    /// Sends the request, and returns whether it is rejected because of the memory limit on clients' state.
-    fn send_and_detect_memory_refusal(&mut self, client: Option<&str>, request: Request) -> bool {
+    /// Sends the request, and returns whether it is refused because of the memory limit on clients' state.
+    fn is_refused_for_memory(&mut self, client: Option<&str>, request: Request) -> bool {
         self.send_request(client, request).iter().any(|answer| {
             matches!(
                 answer,
@@ -215,17 +215,14 @@ fn near_the_memory_limit_joins_are_refused_only_for_the_client_using_the_most() 
     ] {
         let mut world = World::<GroupMachine>::new();
         for index in 0..60 {
-            assert!(
-                !world
-                    .send_and_detect_memory_refusal(Some("large"), join("g", &format!("m{index}")))
-            );
+            assert!(!world.is_refused_for_memory(Some("large"), join("g", &format!("m{index}"))));
         }
         assert_eq!(world.holdings.total(Kind::Members).count, 60);
         world.set_limit_just_above_usage();
-        assert!(world.send_and_detect_memory_refusal(Some("large"), join("g", "new")));
-        assert!(world.send_and_detect_memory_refusal(Some("large"), join("second", "new")));
-        assert!(!world.send_and_detect_memory_refusal(Some("large"), join("g", "m0")));
-        assert!(!world.send_and_detect_memory_refusal(Some("small"), join("other", "new")));
+        assert!(world.is_refused_for_memory(Some("large"), join("g", "new")));
+        assert!(world.is_refused_for_memory(Some("large"), join("second", "new")));
+        assert!(!world.is_refused_for_memory(Some("large"), join("g", "m0")));
+        assert!(!world.is_refused_for_memory(Some("small"), join("other", "new")));
         assert_eq!(world.holdings.total(Kind::Members).count, 61);
         assert_eq!(world.holdings.total(Kind::Groups).count, 2);
         world.wait_until_everything_expires();
@@ -240,7 +237,7 @@ fn a_group_regains_its_recent_size_at_the_limit() {
         let mut world = World::<GroupMachine>::new();
         let admitted = |world: &mut World<GroupMachine>, prefix: &str, count: usize| {
             let joins = (0..count).map(|index| join("g", &format!("{prefix}{index}")));
-            let refusals = joins.map(|it| world.send_and_detect_memory_refusal(Some("shop"), it));
+            let refusals = joins.map(|it| world.is_refused_for_memory(Some("shop"), it));
             refusals.filter(|is_refused| !is_refused).count()
         };
         let expire_members = |world: &mut World<GroupMachine>| {
@@ -270,10 +267,10 @@ fn loaded_groups_may_exceed_the_memory_limit_and_are_charged_to_their_next_clien
     let mut world = World::<GroupMachine>::new();
     let commit_all = |world: &mut World<GroupMachine>| {
         for index in 0..60 {
-            assert!(!world.send_and_detect_memory_refusal(
-                Some("large"),
-                commit_request(&format!("g{index}"), "")
-            ));
+            assert!(
+                !world
+                    .is_refused_for_memory(Some("large"), commit_request(&format!("g{index}"), ""))
+            );
         }
     };
     commit_all(&mut world);
@@ -281,12 +278,12 @@ fn loaded_groups_may_exceed_the_memory_limit_and_are_charged_to_their_next_clien
     world.holdings.set_limit(Pool::Memory, 0);
     world.reload();
     assert_eq!(world.holdings.total(Kind::Groups), before);
-    assert!(!world.send_and_detect_memory_refusal(None, commit_request("mirrored", "")));
+    assert!(!world.is_refused_for_memory(None, commit_request("mirrored", "")));
 
     world.set_limit_just_above_usage();
-    assert!(!world.send_and_detect_memory_refusal(Some("large"), commit_request("before-use", "")));
+    assert!(!world.is_refused_for_memory(Some("large"), commit_request("before-use", "")));
     commit_all(&mut world);
-    assert!(world.send_and_detect_memory_refusal(Some("large"), commit_request("after-use", "")));
+    assert!(world.is_refused_for_memory(Some("large"), commit_request("after-use", "")));
     world.wait_until_everything_expires();
     assert_eq!(world.holdings.used(Pool::Memory), 0);
 }

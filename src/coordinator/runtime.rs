@@ -6,8 +6,8 @@
 mod inbox;
 mod load;
 mod partition;
+mod round_robin;
 mod thread;
-mod turns;
 
 use std::fmt::Debug;
 use std::io;
@@ -208,7 +208,7 @@ impl<M: Machine> Coordinators<M> {
     /// # Errors
     /// The operating system cannot create the thread.
     pub fn start(&self) -> io::Result<()> {
-        let worker = thread::Worker::new(
+        let coordinator = thread::CoordinatorThread::new(
             self.me,
             self.settings.clone(),
             self.replicas.clone(),
@@ -216,12 +216,12 @@ impl<M: Machine> Coordinators<M> {
         );
         let thread = std::thread::Builder::new()
             .name(M::THREAD.to_owned())
-            .spawn(move || worker.run())?;
+            .spawn(move || coordinator.run())?;
         *self.thread.lock() = Some(thread);
         Ok(())
     }
 
-    /// Stops the thread, and rejects all waiting and future requests.
+    /// Stops the thread, and refuses all waiting and future requests.
     pub fn stop(&self) {
         self.inbox.request_stop();
         let thread = self.thread.lock().take();
@@ -285,13 +285,13 @@ impl<M: Machine> Coordinators<M> {
         request: M::Request,
     ) -> Answer<M> {
         let (to, answered) = oneshot::channel();
-        let asked = QueuedRequest {
+        let queued = QueuedRequest {
             partition,
             request,
             caller,
             to,
         };
-        Answer(self.inbox.push_request(asked).map(|()| answered))
+        Answer(self.inbox.push_request(queued).map(|()| answered))
     }
 }
 

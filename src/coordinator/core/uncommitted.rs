@@ -12,10 +12,10 @@ use super::BatchId;
 #[derive(Clone, Debug)]
 struct UncommittedBatch<Contents> {
     id: BatchId,
-    /// The changes that take effect when the batch is committed. `None` if the log has rejected the batch.
+    /// The changes that take effect when the batch is committed. `None` if the log has refused the batch.
     contents: Option<Contents>,
     record_count: usize,
-    /// The offset after the batch's last record. `None` until the batch is appended, and 0 if the log has rejected it.
+    /// The offset after the batch's last record. `None` until the batch is appended, and 0 if the log has refused it.
     end: Option<Offset>,
 }
 
@@ -24,7 +24,7 @@ struct UncommittedBatch<Contents> {
 pub struct Reached<Contents, Waiter> {
     /// The id of the newest batch that became committed.
     pub last: BatchId,
-    /// The contents of the batches in order, except for batches that the log has rejected.
+    /// The contents of the batches in order, except for batches that the log has refused.
     pub contents: Vec<Contents>,
     /// The requests that were waiting for these batches, in batch order.
     pub waiters: Vec<Waiter>,
@@ -103,7 +103,7 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
         }
     }
 
-    /// Marks the batch as rejected by the log, and returns its contents. The requests that wait for the batch stay queued. The method
+    /// Marks the batch as refused by the log, and returns its contents. The requests that wait for the batch stay queued. The method
     /// `committed` returns them once all earlier batches are committed.
     pub fn refused(&mut self, id: BatchId) -> Option<Contents> {
         let batch = self.batch_mut(id)?;

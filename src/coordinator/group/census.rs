@@ -27,7 +27,7 @@ impl LagMetricsPriority {
 
     /// Returns the maximum number of groups of this priority whose lag one node measures, and the maximum number of committed offsets
     /// that those groups may have in total.
-    const fn group_and_offset_limits(self) -> (usize, usize) {
+    const fn limits(self) -> (usize, usize) {
         match self {
             Self::WithMembers => (10_000, 200_000),
             Self::Empty => (5_000, 100_000),
@@ -92,7 +92,7 @@ fn take_groups_within_limits<'a>(
     let mut group_count = 0;
     let mut offset_count = 0;
     class.take_while(move |candidate| {
-        let (groups_max, offsets_max) = candidate.class.group_and_offset_limits();
+        let (groups_max, offsets_max) = candidate.class.limits();
         let has_room = group_count < groups_max && offset_count < offsets_max;
         group_count += 1;
         offset_count += candidate.offset_count;
@@ -176,7 +176,7 @@ mod tests {
         }
     }
 
-    fn insert_or_update_group(
+    fn update_group(
         ranking: &mut GroupRankingForLagMetrics,
         id: &str,
         footprint: &GroupSizeAndState,
@@ -196,39 +196,39 @@ mod tests {
             active_at: None,
             ..group_footprint_with_counts(0, 1, 0)
         };
-        insert_or_update_group(&mut ranking, "a-queue", &queue);
-        insert_or_update_group(
+        update_group(&mut ranking, "a-queue", &queue);
+        update_group(
             &mut ranking,
             "abandoned",
             &group_footprint_with_counts(0, 1, 10),
         );
-        insert_or_update_group(
+        update_group(
             &mut ranking,
             "commits-alone",
             &group_footprint_with_counts(0, 1, 5),
         );
-        insert_or_update_group(
+        update_group(
             &mut ranking,
             "commits-alone",
             &group_footprint_with_counts(0, 1, 20),
         );
-        insert_or_update_group(
+        update_group(
             &mut ranking,
             "deleted",
             &group_footprint_with_counts(0, 1, 30),
         );
         ranking.update(&"deleted".into(), None);
-        insert_or_update_group(
+        update_group(
             &mut ranking,
             "just-died",
             &group_footprint_with_counts(1, 1, 2),
         );
-        insert_or_update_group(
+        update_group(
             &mut ranking,
             "just-died",
             &group_footprint_with_counts(0, 1, 40),
         );
-        insert_or_update_group(&mut ranking, "quiet", &group_footprint_with_counts(1, 1, 1));
+        update_group(&mut ranking, "quiet", &group_footprint_with_counts(1, 1, 1));
         let census = ranking.summarize_for_metrics();
         assert_eq!(
             group_ids(&select(census.candidates)),
@@ -257,14 +257,14 @@ mod tests {
             let mut candidates = Vec::new();
             for shard in 0..2 {
                 let mut ranking = GroupRankingForLagMetrics::default();
-                insert_or_update_group(
+                update_group(
                     &mut ranking,
                     &format!("live-{shard}"),
                     &group_footprint_with_counts(1, 1, 0),
                 );
                 for time in 1..=group_count {
                     let id = format!("old-{time}-{shard}");
-                    insert_or_update_group(
+                    update_group(
                         &mut ranking,
                         &id,
                         &group_footprint_with_counts(0, offset_count, time),

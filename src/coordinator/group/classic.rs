@@ -6,7 +6,7 @@
 //!
 //! - Invariant C1: all members of a generation get parts of the same assignment. A generation starts only when all remaining members have
 //!   rejoined, or the rebalance timeout has passed.
-//! - Invariant C4: a heartbeat, `SyncGroup` or offset commit is rejected if its member id is unknown or its generation is wrong. There are
+//! - Invariant C4: a heartbeat, `SyncGroup` or offset commit is refused if its member id is unknown or its generation is wrong. There are
 //!   exceptions for offset commits without a generation, such as commits to an empty group.
 //! - Every request is answered exactly once, either immediately or when its wait ends.
 //! - The caller must call [`ClassicGroup::tick`] at [`ClassicGroup::next_deadline`]. A request can make a timer due immediately.
@@ -20,8 +20,8 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 
 use self::member::Member;
 use self::members::Members;
-use self::returns::DelayedStaticRejoins;
 use self::state::State;
+use self::static_rejoins::DelayedStaticRejoins;
 use super::effects::{Cx, Effects};
 use super::heap;
 use super::names::{GroupId, InstanceId, MemberId};
@@ -37,8 +37,8 @@ mod leave;
 mod member;
 mod members;
 mod rebalance;
-mod returns;
 mod state;
+mod static_rejoins;
 mod subscription;
 mod sync;
 #[cfg(test)]
@@ -78,7 +78,7 @@ pub struct ClassicGroup {
     /// The protocol chosen for this generation. `None` if the generation has no members.
     protocol: Option<Arc<str>>,
     members: Members,
-    returns: DelayedStaticRejoins,
+    static_rejoins: DelayedStaticRejoins,
     timers: Deadlines<Timer>,
     /// Whether a record with the group's state has been written to `__consumer_offsets`.
     has_log_record: bool,
@@ -95,7 +95,7 @@ impl ClassicGroup {
             protocol_type: Arc::default(),
             protocol: None,
             members: Members::default(),
-            returns: DelayedStaticRejoins::default(),
+            static_rejoins: DelayedStaticRejoins::default(),
             timers: Deadlines::default(),
             has_log_record: false,
         }
@@ -127,7 +127,7 @@ impl ClassicGroup {
     /// Starts every member's session timeout, after the group was loaded from the log or converted from a consumer group.
     ///
     /// The group rebalances if all its members lack an assignment, because the leader's `SyncGroup` may never have arrived. A group that
-    /// exceeds `group.max.size` also rebalances, and rejects the members that rejoin last.
+    /// exceeds `group.max.size` also rebalances, and refuses the members that rejoin last.
     pub fn start(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         for id in self.members.ids_matching(|_| true) {
             self.refresh_session(cx, &id);

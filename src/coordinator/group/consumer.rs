@@ -11,20 +11,20 @@
 //!
 //! - Invariant C1: a partition has at most one owner at any time. Another member gets the partition only after the owner has confirmed
 //!   the revocation, or is no longer in the group.
-//! - The durable state is in `facts`, and changes only through written records. Replaying those records yields the same group. Timers
+//! - The durable state is in `durable_state`, and changes only through written records. Replaying those records yields the same group. Timers
 //!   are not durable, so `start` sets them again.
 
 mod assignor;
 mod classic_members;
 mod convert;
 mod describe;
+mod durable_state;
 mod embedded;
-mod facts;
 mod fence;
 mod heartbeat;
 mod members;
+mod membership;
 mod offsets;
-mod place;
 mod reconcile;
 mod subscription;
 mod target;
@@ -44,7 +44,7 @@ pub use convert::check_upgrade;
 pub use heartbeat::check;
 pub use offsets::MayCommit;
 
-use facts::DurableState;
+use durable_state::DurableState;
 use reconcile::MemberState;
 use subscription::PatternRefreshState;
 
@@ -62,13 +62,13 @@ const PAUSE_BETWEEN_MEMBER_REMOVALS: Duration = Duration::from_millis(1);
 #[derive(Clone, Debug)]
 pub struct ConsumerGroup {
     id: GroupId,
-    facts: DurableState,
+    durable_state: DurableState,
     timers: Deadlines<(MemberId, Timer)>,
     /// Whether topics may have been created, deleted or expanded since the group last checked the hash of its subscribed topics.
     are_topics_stale: bool,
     /// The cached hash of the subscribed topics. It is cleared when the subscriptions or the metadata change.
     cached_topics_hash: Option<i64>,
-    resolving: PatternRefreshState,
+    pattern_refresh: PatternRefreshState,
     /// After computing a large target assignment, the group computes no new one before this time. This field is ignored if the operator has
     /// configured an assignment interval.
     next_target_at: MonoMillis,
@@ -94,11 +94,11 @@ impl ConsumerGroup {
     pub fn new(id: GroupId) -> Self {
         Self {
             id,
-            facts: DurableState::default(),
+            durable_state: DurableState::default(),
             timers: Deadlines::default(),
             are_topics_stale: true,
             cached_topics_hash: None,
-            resolving: PatternRefreshState::default(),
+            pattern_refresh: PatternRefreshState::default(),
             next_target_at: MonoMillis::ZERO,
             next_removals_at: MonoMillis::ZERO,
         }
@@ -106,34 +106,34 @@ impl ConsumerGroup {
 
     /// Creates a group for a member that is about to join, and writes its group epoch. As in Kafka, that epoch starts at 1, and the first
     /// join raises it to 2.
-    pub(super) fn create_and_write_group_epoch(id: GroupId, fx: &mut Effects) -> Self {
+    pub(super) fn create(id: GroupId, fx: &mut Effects) -> Self {
         let mut group = Self::new(id);
         let value = ConsumerEpochValue {
             epoch: 1,
             metadata_hash: 0,
         };
-        group.apply_and_write_record(Fact::ConsumerEpoch(Some(value)), fx);
+        group.write_fact(Fact::ConsumerEpoch(Some(value)), fx);
         group
     }
 
     /// Applies the contents of one log record to the group. Records for other kinds of groups are ignored.
     pub fn replay(&mut self, fact: Fact) {
-        if self.facts.apply(fact) {
+        if self.durable_state.apply(fact) {
             self.cached_topics_hash = None;
         }
     }
 
     /// Whether the group has no durable state, because none has been written yet or the group has been deleted.
     pub fn is_nothing(&self) -> bool {
-        self.facts.has_no_records()
+        self.durable_state.has_no_records()
     }
 
     /// Starts the members' timers after the group was loaded from the log. Each timeout counts from now.
     pub fn start(&mut self, cx: &Cx<'_>) {
-        let ids: Vec<MemberId> = self.facts.members().keys().cloned().collect();
+        let ids: Vec<MemberId> = self.durable_state.members().keys().cloned().collect();
         for id in ids {
             self.restart_session_timer(cx, &id);
-            self.restart_or_cancel_revocation_timer(cx, &id);
+            self.update_revocation_timer(cx, &id);
         }
     }
 
@@ -141,7 +141,7 @@ impl ConsumerGroup {
     pub const fn metadata_changed(&mut self) {
         self.are_topics_stale = true;
         self.cached_topics_hash = None;
-        self.resolving.is_due = true;
+        self.pattern_refresh.is_due = true;
     }
 
     /// The time at which [`ConsumerGroup::tick`] must be called next.
@@ -176,18 +176,18 @@ impl ConsumerGroup {
 
     /// Whether the group has no members.
     pub fn is_empty(&self) -> bool {
-        self.facts.members().is_empty()
+        self.durable_state.members().is_empty()
     }
 
     /// The estimated memory use of the members, with their subscriptions and assignments.
     pub(super) fn member_heap_bytes(&self) -> usize {
-        heap::MEMBER_BYTES * self.facts.members().len() + self.facts.heap_bytes()
+        heap::MEMBER_BYTES * self.durable_state.members().len() + self.durable_state.heap_bytes()
     }
 
     /// Whether the group already has this member id or this instance id.
     pub(super) fn contains_member(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
-        self.facts.member(member).is_some()
-            || instance.is_some_and(|it| self.facts.member_id_of_instance(it).is_some())
+        self.durable_state.member(member).is_some()
+            || instance.is_some_and(|it| self.durable_state.member_id_of_instance(it).is_some())
     }
 
     /// Checks that the group is empty, so that it may be deleted.
@@ -204,11 +204,11 @@ impl ConsumerGroup {
 
     /// The tombstones that delete the group, in the order in which they must be written.
     pub fn tombstones(&self) -> Vec<Fact> {
-        self.facts.tombstones()
+        self.durable_state.tombstones()
     }
 
     /// Applies a change of the durable state in memory, and queues its record for the log.
-    fn apply_and_write_record(&mut self, fact: Fact, fx: &mut Effects) {
+    fn write_fact(&mut self, fact: Fact, fx: &mut Effects) {
         self.replay(fact.clone());
         fx.write(Record {
             group: self.id.clone(),
@@ -218,7 +218,7 @@ impl ConsumerGroup {
 
     /// Restarts the member's session timeout.
     fn restart_session_timer(&mut self, cx: &Cx<'_>, id: &MemberId) {
-        if let Some(member) = self.facts.member(id) {
+        if let Some(member) = self.durable_state.member(id) {
             let classic = member.classic.as_ref();
             let timeout = classic.map_or_else(
                 || cx.timing(&self.id).session_timeout,
@@ -231,10 +231,10 @@ impl ConsumerGroup {
 
     /// Restarts the member's rebalance timeout if the member has partitions to revoke, and otherwise cancels the timeout. Members that use
     /// the classic protocol never get this timeout, because `Timer::Join` serves the same purpose for them.
-    fn restart_or_cancel_revocation_timer(&mut self, cx: &Cx<'_>, id: &MemberId) {
-        let state = MemberState::of(self.facts.current_assignment(id));
+    fn update_revocation_timer(&mut self, cx: &Cx<'_>, id: &MemberId) {
+        let state = MemberState::of(self.durable_state.current_assignment(id));
         let member = self
-            .facts
+            .durable_state
             .member(id)
             .filter(|member| member.classic.is_none() && state == MemberState::UnrevokedPartitions);
         let at = member.map(|member| cx.now.saturating_add(member.rebalance_timeout));

@@ -54,7 +54,7 @@ pub enum GroupError {
     /// A joining member's `group.instance.id` still belongs to another member.
     #[error("the instance id belongs to another member")]
     UnreleasedInstanceId,
-    /// The coordinator rejects the member epoch in a heartbeat, for the given reason. The member must join again.
+    /// The coordinator refuses the member epoch in a heartbeat, for the given reason. The member must join again.
     #[error("the member's epoch does not match the coordinator's, so the member must rejoin: {0}")]
     FencedMemberEpoch(&'static str),
     /// The epoch in the request is not the member's current epoch.
@@ -88,7 +88,7 @@ pub enum GroupError {
     /// A classic group with members cannot become a consumer group, for this reason.
     #[error("the classic group cannot become a consumer group because {0}")]
     NotUpgradable(&'static str),
-    /// A consumer group or a share group rejects a `JoinGroup` request with the wrapped error. The response then omits the member id,
+    /// A consumer group or a share group refuses a `JoinGroup` request with the wrapped error. The response then omits the member id,
     /// which a classic group's error response would include.
     #[error(transparent)]
     NotAdmitted(Box<Self>),
@@ -101,7 +101,7 @@ pub enum GroupError {
     /// The request's version is too old for this group.
     #[error("{0}")]
     UnsupportedVersion(&'static str),
-    /// The log of `__consumer_offsets` has rejected a transactional offset commit or a transaction marker.
+    /// The log of `__consumer_offsets` has refused a transactional offset commit or a transaction marker.
     #[error(transparent)]
     Producer(ProducerError),
     /// The cluster is read-only, so no member can join.

@@ -163,7 +163,7 @@ mod tests {
         ];
         for row in table {
             let (expiry, has_members, is_subscribed, changed_at, committed_at, end, verdict) = row;
-            let facts = OffsetExpiryContext {
+            let context = OffsetExpiryContext {
                 now: at(1000),
                 retention: Duration::from_millis(100),
                 grace: Duration::from_millis(10),
@@ -180,7 +180,7 @@ mod tests {
                 topic: None,
             };
             assert_eq!(
-                facts.expiry_reason(&value, is_subscribed),
+                context.expiry_reason(&value, is_subscribed),
                 verdict,
                 "{row:?}"
             );

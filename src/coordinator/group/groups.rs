@@ -6,7 +6,7 @@
 
 pub(crate) mod footprint;
 mod restored;
-mod walk;
+mod scan;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ use super::request::{
 use super::share::{DescribeShare, FetchShareOffsets, ShareFact, ShareGroup, StoreShare};
 use crate::core::deadlines::Deadlines;
 use crate::share::Stored;
-use walk::BackgroundScan;
+use scan::BackgroundScan;
 
 /// The maximum number of offsets that one step of a group's deletion removes. A group with more offsets is deleted in several steps.
 const OFFSETS_PER_DELETION_STEP: usize = 4096;
@@ -124,7 +124,7 @@ struct Group {
     members_changed_at: Option<WallMillis>,
     /// The value of `Groups::metadata_changes` when this group was last notified of a change in the cluster metadata.
     metadata_changes: u64,
-    /// The group rejects requests such as joins, heartbeats and offset commits until this time. It is set during the deletion of a large
+    /// The group refuses requests such as joins, heartbeats and offset commits until this time. It is set during the deletion of a large
     /// group, which takes several steps.
     closed_until: MonoMillis,
     /// Set if an offset of a deleted or restored topic must be moved to another record key or removed, but an open transaction prevents
@@ -239,7 +239,7 @@ pub type Outcomes = Vec<(GroupId, Effects)>;
 pub struct Groups {
     all: BTreeMap<GroupId, Group>,
     deadlines: Deadlines<GroupId>,
-    walk: BackgroundScan,
+    scan: BackgroundScan,
     /// The number of changes of the cluster metadata so far. Each group remembers the last number that it has seen, and catches up when
     /// it is next used. The coordinator therefore need not visit every group on each change.
     metadata_changes: u64,
@@ -343,8 +343,8 @@ impl Groups {
         for id in self.transactions.remove(&producer).into_iter().flatten() {
             if let Some(group) = self.all.get_mut(&id) {
                 group.offsets.end_transaction(producer, is_commit);
-                self.walk.is_wanted |= std::mem::take(&mut group.awaits_transaction);
-                self.update_deadline_or_drop_group(&id);
+                self.scan.is_wanted |= std::mem::take(&mut group.awaits_transaction);
+                self.on_group_changed(&id);
             }
         }
     }
@@ -352,8 +352,8 @@ impl Groups {
     /// Starts the members' sessions and the expiry checks, once the log is replayed.
     pub fn start(&mut self, cx: &Cx<'_>) -> Outcomes {
         let interval = cx.settings.offsets_retention_check_interval;
-        self.walk.next_sweep = Some(cx.now.saturating_add(interval));
-        self.walk.is_wanted = true;
+        self.scan.next_sweep = Some(cx.now.saturating_add(interval));
+        self.scan.is_wanted = true;
         let mut outcomes = Outcomes::new();
         for (id, group) in &mut self.all {
             let mut fx = Effects::default();
@@ -372,7 +372,7 @@ impl Groups {
         for (id, fx) in &mut outcomes {
             self.downgrade_if_eligible(cx, id, fx);
         }
-        self.track_writes_and_update_deadlines(outcomes)
+        self.track_outcomes(outcomes)
     }
 
     /// Handles a request. For `List`, `Survey` and `SurveyGroups`, which concern several groups, the returned group id is empty.
@@ -402,10 +402,7 @@ impl Groups {
                 let (id, is_in_transaction) = (commit.group.clone(), commit.transaction.is_some());
                 let answer = self.commit_offsets(cx, commit, &mut fx);
                 fx.answer(ask, Response::CommitOffsets(answer));
-                return self.track_txn_or_plain_writes_and_update_deadlines(
-                    vec![(id, fx)],
-                    is_in_transaction,
-                );
+                return self.track_outcomes_with(vec![(id, fx)], is_in_transaction);
             }
             Request::FetchOffsets(fetch) => {
                 fx.answer(
@@ -485,7 +482,7 @@ impl Groups {
             }
             Request::StoreShare(store) => {
                 let id = store.group.clone();
-                let answer = self.load_or_save_share_progress(cx.image, store, &mut fx);
+                let answer = self.handle_share_progress(cx.image, store, &mut fx);
                 fx.answer(ask, Response::StoreShare(answer));
                 id
             }
@@ -516,7 +513,7 @@ impl Groups {
             Request::TakeCensus(_) => unreachable!("the machine ranks the groups"),
             Request::EndTransaction(_) => unreachable!("the shard writes markers"),
         };
-        self.track_writes_and_update_deadlines(vec![(id, fx)])
+        self.track_outcomes(vec![(id, fx)])
     }
 
     /// Handles the due timers of one group. Returns `None` if no group has a due timer.
@@ -533,12 +530,12 @@ impl Groups {
             None => {}
         }
         self.downgrade_if_eligible(cx, &id, &mut fx);
-        self.track_writes_and_update_deadlines(vec![(id, fx)]).pop()
+        self.track_outcomes(vec![(id, fx)]).pop()
     }
 
     /// When [`Groups::tick`] or [`Groups::sweep`] has something to do.
     pub fn next_deadline(&self) -> Option<MonoMillis> {
-        let both = [self.next_group_deadline(), self.walk.next_deadline()];
+        let both = [self.next_group_deadline(), self.scan.next_deadline()];
         both.into_iter().flatten().min()
     }
 
@@ -557,17 +554,17 @@ impl Groups {
         let dropped = deleted
             .iter()
             .filter(|name| !kept::is_deleted_topic_placeholder(name));
-        self.walk
+        self.scan
             .dropped
             .extend(dropped.filter(is_traceless).cloned());
-        self.walk.is_wanted |= !deleted.is_empty()
+        self.scan.is_wanted |= !deleted.is_empty()
             || image.mirrors().standby().is_some()
             || image.needs_upgrade_for(Feature::ShareRetries);
         Outcomes::new()
     }
 
     fn topic_resolver<'a>(&'a self, image: &'a MetadataImage) -> TopicResolver<'a> {
-        let dropped = &self.walk.dropped;
+        let dropped = &self.scan.dropped;
         TopicResolver { image, dropped }
     }
 
@@ -577,16 +574,16 @@ impl Groups {
         if let (Fact::Offset(of, value), Some(group)) = (fact, self.all.get_mut(&id)) {
             group.offsets.remove_in_flight(&of, false);
             group.offsets.apply_non_transactional_record(&of, value);
-            self.update_deadline_or_drop_group(&id);
+            self.on_group_changed(&id);
         }
     }
 
-    /// Discards a transactional offset record that the log has rejected.
+    /// Discards a transactional offset record that the log has refused.
     pub fn refused(&mut self, record: &Record) {
         if let (Fact::Offset(of, _), Some(group)) = (&record.fact, self.all.get_mut(&record.group))
         {
             group.offsets.remove_in_flight(of, true);
-            self.update_deadline_or_drop_group(&record.group);
+            self.on_group_changed(&record.group);
         }
     }
 
@@ -598,15 +595,12 @@ impl Groups {
     }
 
     /// Tracks the offset records in `outcomes` as in flight until they are committed, and updates each group's deadline.
-    fn track_writes_and_update_deadlines(&mut self, outcomes: Outcomes) -> Outcomes {
-        self.track_txn_or_plain_writes_and_update_deadlines(outcomes, false)
+    fn track_outcomes(&mut self, outcomes: Outcomes) -> Outcomes {
+        self.track_outcomes_with(outcomes, false)
     }
 
-    fn track_txn_or_plain_writes_and_update_deadlines(
-        &mut self,
-        outcomes: Outcomes,
-        is_in_transaction: bool,
-    ) -> Outcomes {
+    /// Like `track_outcomes`, for offset records that may be part of a transaction.
+    fn track_outcomes_with(&mut self, outcomes: Outcomes, is_in_transaction: bool) -> Outcomes {
         for record in outcomes.iter().flat_map(|(_, fx)| &fx.records) {
             if let (Fact::Offset(of, value), Some(group)) =
                 (&record.fact, self.all.get_mut(&record.group))
@@ -622,13 +616,13 @@ impl Groups {
             }
         }
         for (id, _) in &outcomes {
-            self.update_deadline_or_drop_group(id);
+            self.on_group_changed(id);
         }
         outcomes
     }
 
     /// Updates the group's deadline after a change, or drops the group if it has no state left.
-    fn update_deadline_or_drop_group(&mut self, id: &GroupId) {
+    fn on_group_changed(&mut self, id: &GroupId) {
         self.touched.insert(id.clone());
         let Some(group) = self.all.get(id) else {
             return self.deadlines.cancel(id);
@@ -774,7 +768,7 @@ impl Groups {
             }
             empty @ GroupKind::Classic(_) => {
                 write_records(id, empty.tombstones(), fx);
-                Box::new(ConsumerGroup::create_and_write_group_epoch(id.clone(), fx))
+                Box::new(ConsumerGroup::create(id.clone(), fx))
             }
         };
         group.kind = GroupKind::Consumer(upgraded);
@@ -807,7 +801,8 @@ impl Groups {
         }
     }
 
-    fn load_or_save_share_progress(
+    /// Loads or saves a share group's progress in one partition.
+    fn handle_share_progress(
         &mut self,
         image: &MetadataImage,
         store: StoreShare,
@@ -818,8 +813,8 @@ impl Groups {
         let answer = self
             .share_group_mut(&group, false)
             .and_then(|share| share.store(image, of, state, fx));
-        // If a request to save progress is rejected, write a record that changes nothing. The response waits for that record to be
-        // committed, so only the current coordinator can send the rejection. A deposed coordinator must not send it, because it makes
+        // If a request to save progress is refused, write a record that changes nothing. The response waits for that record to be
+        // committed, so only the current coordinator can send the refusal. A deposed coordinator must not send it, because it makes
         // the partition leader drop its record locks.
         if is_save && answer.is_err() {
             if let Ok(share) = self.share_group_mut(&group, false)
@@ -897,7 +892,7 @@ impl Groups {
         let expires_at = commit.retention.map(|wait| cx.wall.saturating_add(wait));
         let resolver = TopicResolver {
             image: cx.image,
-            dropped: &self.walk.dropped,
+            dropped: &self.scan.dropped,
         };
         let noted = commit.offsets.into_iter().map(|new| {
             if exceeds_utf16_length(&new.metadata, cx.settings.offset_metadata_bytes_max) {
@@ -958,7 +953,7 @@ impl Groups {
         // While a topic is being restored from a backup, make consumers retry. Consumers list the partitions whose offsets they want.
         // A request for all offsets comes from an admin tool, and is answered at once.
         if fetch.of.is_some() {
-            restored::defer_offset_fetch_during_restore(image, &mut offsets, fetch.require_stable)?;
+            restored::defer_fetch_during_restore(image, &mut offsets, fetch.require_stable)?;
         }
         Ok(FetchedOffsets { offsets })
     }
@@ -1001,11 +996,7 @@ impl Groups {
 
     /// Runs one step of deleting a large group: deletes `OFFSETS_PER_DELETION_STEP` offsets. Returns `None` if the group does not exist,
     /// has members, or is small enough to delete in one step. [`Self::delete`] handles those cases.
-    pub(super) fn delete_some_offsets_of_large_group(
-        &mut self,
-        cx: &Cx<'_>,
-        id: &GroupId,
-    ) -> Option<Outcomes> {
+    pub(super) fn run_deletion_step(&mut self, cx: &Cx<'_>, id: &GroupId) -> Option<Outcomes> {
         let group = self.all.get_mut(id)?;
         if group.kind.has_members() || group.offsets.committed_count() <= OFFSETS_PER_DELETION_STEP
         {
@@ -1017,10 +1008,10 @@ impl Groups {
             .committed_entries_after_key(None)
             .take(OFFSETS_PER_DELETION_STEP);
         write_offset_tombstones(id, part.map(|it| it.key()), &mut fx);
-        // Reject joins, commits and fetches during the deletion. If these tombstones are not committed in time, the deletion is
+        // Refuse joins, commits and fetches during the deletion. If these tombstones are not committed in time, the deletion is
         // abandoned and the group reopens.
         group.closed_until = cx.now.saturating_add(cx.settings.commit_timeout);
-        Some(self.track_writes_and_update_deadlines(vec![(id.clone(), fx)]))
+        Some(self.track_outcomes(vec![(id.clone(), fx)]))
     }
 
     /// The groups that pass the filter.

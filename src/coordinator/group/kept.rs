@@ -98,8 +98,8 @@ pub(super) struct TopicResolver<'a> {
 impl TopicResolver<'_> {
     /// The id of the topic that an offset stored under `name` was committed for. `None` if the offset has no topic id, and neither
     /// `name` nor the recorded topic deletions identify the topic.
-    pub(super) fn topic_id(self, name: &Arc<str>, origin: TopicIdHint) -> Option<TopicId> {
-        match (origin, name.strip_prefix(DELETED_TOPIC_PREFIX)) {
+    pub(super) fn topic_id(self, name: &Arc<str>, hint: TopicIdHint) -> Option<TopicId> {
+        match (hint, name.strip_prefix(DELETED_TOPIC_PREFIX)) {
             (TopicIdHint::Topic(id), _) => Some(id),
             (_, Some(id)) => id.parse().ok(),
             (TopicIdHint::Unknown, None) => last_deleted_topic_named(self.image, name),
@@ -114,9 +114,9 @@ impl TopicResolver<'_> {
     pub(super) fn correct_topic_name_for_key(
         self,
         name: &Arc<str>,
-        origin: TopicIdHint,
+        hint: TopicIdHint,
     ) -> Option<Arc<str>> {
-        match self.topic_id(name, origin) {
+        match self.topic_id(name, hint) {
             Some(id) => topic_name_for_offset_keys(self.image, id),
             None => (!self.dropped.contains(name)).then(|| name.clone()),
         }

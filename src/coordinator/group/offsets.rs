@@ -61,7 +61,7 @@ impl CommittedOffsetEntry<'_> {
 
     /// Whether both offsets are stored under the same topic name and have the same `TopicIdHint`. If so, they were committed for the same
     /// topic, and one lookup of that topic serves both.
-    pub(super) fn has_same_topic_name_and_hint(&self, other: &Self) -> bool {
+    pub(super) fn has_same_topic(&self, other: &Self) -> bool {
         Arc::ptr_eq(self.topic, other.topic) && self.topic_hint() == other.topic_hint()
     }
 }
@@ -117,7 +117,7 @@ impl Offsets {
         records.push_back(written);
     }
 
-    /// Stops tracking an in-flight record, because the log has committed or rejected it.
+    /// Stops tracking an in-flight record, because the log has committed or refused it.
     pub(super) fn remove_in_flight(&mut self, of: &TopicPartition, is_in_transaction: bool) {
         if let Some(records) = self.in_flight.get_mut(of) {
             let is_it = |it: &InFlightRecord| {
@@ -197,7 +197,7 @@ impl Offsets {
         let copy = self.record_to_copy_offset(resolver, of, &to);
         let rescue = copy
             .as_ref()
-            .and_then(|_| self.record_to_copy_offset_before_overwrite(resolver, &to));
+            .and_then(|_| self.record_to_preserve_offset(resolver, &to));
         [rescue, copy, removal].into_iter().flatten().collect()
     }
 
@@ -220,7 +220,7 @@ impl Offsets {
     ///
     /// - There is nothing to copy.
     /// - `to` already holds the same value.
-    /// - `to` holds an offset of the same topic that takes precedence (see `priority_among_duplicate_offsets`).
+    /// - `to` holds an offset of the same topic that takes precedence (see `duplicate_priority`).
     fn record_to_copy_offset(
         &self,
         resolver: TopicResolver<'_>,
@@ -238,8 +238,8 @@ impl Offsets {
                 .correct_topic_name_for_key(&to.topic, TopicIdHint::of(there))
                 .as_ref()
                 == Some(&home);
-            let wins = priority_among_duplicate_offsets(&to.topic, &home, there)
-                > priority_among_duplicate_offsets(&from.topic, &home, found);
+            let wins = duplicate_priority(&to.topic, &home, there)
+                > duplicate_priority(&from.topic, &home, found);
             *there == value || (is_of_same_topic && wins)
         });
         (!is_superseded).then(|| Fact::Offset(to.clone(), Some(value)))
@@ -249,7 +249,7 @@ impl Offsets {
     /// If it does, and is still needed, returns a record that copies it to that topic's `deleted_topic_placeholder`.
     ///
     /// Copying it to that topic's real name would not be safe, because two restored topics may have swapped names.
-    fn record_to_copy_offset_before_overwrite(
+    fn record_to_preserve_offset(
         &self,
         resolver: TopicResolver<'_>,
         of: &TopicPartition,
@@ -375,12 +375,7 @@ impl Offsets {
             let value = self.committed.get(name)?.get(&of.partition)?;
             let belongs =
                 resolver.correct_topic_name_for_key(name, TopicIdHint::of(value))? == of.topic;
-            belongs.then(|| {
-                (
-                    priority_among_duplicate_offsets(name, &of.topic, value),
-                    value,
-                )
-            })
+            belongs.then(|| (duplicate_priority(name, &of.topic, value), value))
         });
         found.max_by_key(|it| it.0).map(|it| it.1)
     }
@@ -392,7 +387,7 @@ impl Offsets {
     ) -> std::vec::IntoIter<(TopicPartition, &OffsetValue)> {
         let stored: Vec<_> = self.committed_entries_after_key(None).collect();
         let mut all = Vec::with_capacity(stored.len());
-        for run in stored.chunk_by(CommittedOffsetEntry::has_same_topic_name_and_hint) {
+        for run in stored.chunk_by(CommittedOffsetEntry::has_same_topic) {
             let home = run
                 .first()
                 .and_then(|it| resolver.correct_topic_name_for_key(it.topic, it.topic_hint()));
@@ -406,7 +401,7 @@ impl Offsets {
                 };
                 all.push((
                     of,
-                    priority_among_duplicate_offsets(entry.topic, &home, entry.value),
+                    duplicate_priority(entry.topic, &home, entry.value),
                     entry.value,
                 ));
             }
@@ -487,11 +482,7 @@ impl Offsets {
 /// 1. A later commit beats an earlier commit.
 /// 2. A real topic name beats a deleted topic's placeholder name.
 /// 3. The name that the key should have (`home`) beats other names.
-fn priority_among_duplicate_offsets(
-    name: &str,
-    home: &str,
-    value: &OffsetValue,
-) -> (WallMillis, bool, bool) {
+fn duplicate_priority(name: &str, home: &str, value: &OffsetValue) -> (WallMillis, bool, bool) {
     (
         value.committed_at,
         !kept::is_deleted_topic_placeholder(name),

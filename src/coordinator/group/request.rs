@@ -135,7 +135,7 @@ pub enum Response {
 macro_rules! impl_refused {
     ($($kind:ident),*) => {
         impl Request {
-            /// Builds the response that rejects this request with `error`.
+            /// Builds the response that refuses this request with `error`.
             #[must_use]
             pub fn refused(&self, error: GroupError) -> Response {
                 match self {
@@ -607,9 +607,9 @@ impl Request {
         }
     }
 
-    /// Whether the coordinator treats the request as a write. It rejects writes while too many of its records are uncommitted.
+    /// Whether the coordinator treats the request as a write. It refuses writes while too many of its records are uncommitted.
     ///
-    /// A heartbeat is treated as a write only if it joins the group. Other heartbeats can write records too, but rejecting them would make
+    /// A heartbeat is treated as a write only if it joins the group. Other heartbeats can write records too, but refusing them would make
     /// the members' sessions expire. The number of members limits how many records they write.
     pub fn writes(&self) -> bool {
         match self {

@@ -7,10 +7,10 @@
 //! Batches:
 //!
 //! - The records of all events between two flushes share a batch, up to a size limit. Batches are appended in the order of their ids.
-//! - If the log definitely rejects such a batch, the in-memory state no longer matches the log, so the shard is discarded and reloaded.
+//! - If the log definitely refuses such a batch, the in-memory state no longer matches the log, so the shard is discarded and reloaded.
 //!   A batch with an unknown outcome needs no rollback: either it is in this leader's log, or this broker is no longer the leader.
 //! - Each transactional offset commit and each marker has its own batch, because the log checks whether the producer is fenced. Nothing
-//!   depends on such a batch before it is committed, so its rejection fails only its own request.
+//!   depends on such a batch before it is committed, so its refusal fails only its own request.
 //!
 //! A background scan of all groups expires offsets, and moves the offsets of deleted or restored topics to new keys. A tick continues the
 //! scan only after the previous step's records are committed, so that uncommitted records cannot pile up.
@@ -149,7 +149,7 @@ impl Shard {
     /// Starts the shard. The whole log must have been replayed, and must be committed.
     pub fn start(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
         let outcomes = self.groups.start(cx);
-        self.queue_records_and_responses(cx, outcomes, actions);
+        self.carry_out_effects(cx, outcomes, actions);
         self.run_background_scan_step(cx, Groups::sweep_briefly, actions);
         self.flush(actions);
     }
@@ -161,7 +161,7 @@ impl Shard {
             Event::Tick => self.tick(cx, actions),
             Event::Metadata(deleted) => {
                 let outcomes = self.groups.metadata_changed(cx.image, &deleted);
-                self.queue_records_and_responses(cx, outcomes, actions);
+                self.carry_out_effects(cx, outcomes, actions);
                 self.run_background_scan_step(cx, Groups::sweep_briefly, actions);
             }
             Event::Appended(id, end) => self.uncommitted.appended(id, end),
@@ -209,7 +209,7 @@ impl Shard {
     ) {
         let outcomes = sweep(&mut self.groups, cx);
         let is_writing = outcomes.iter().any(|(_, fx)| !fx.records.is_empty());
-        self.queue_records_and_responses(cx, outcomes, actions);
+        self.carry_out_effects(cx, outcomes, actions);
         if is_writing {
             self.last_scan_batch = Some(self.newest_batch_id());
         }
@@ -231,14 +231,14 @@ impl Shard {
             let refused = request.refused(GroupError::NotAvailable);
             return actions.push(Action::Answer(ask, refused));
         }
-        // Reject an oversized request before it changes any state. If the log rejected its batch afterwards, all groups of this shard would
+        // Refuse an oversized request before it changes any state. If the log refused its batch afterwards, all groups of this shard would
         // have to be reloaded to undo the change.
         if request.bytes() > cx.settings.event_bytes_max {
             let refused = request.refused(GroupError::TooLarge);
             return actions.push(Action::Answer(ask, refused));
         }
         let moves = self.groups.relocate_for_request(cx, &request);
-        self.queue_records_and_responses(cx, moves, actions);
+        self.carry_out_effects(cx, moves, actions);
         match &request {
             Request::FetchOffsets(fetch)
                 if fetch.require_stable && self.groups.is_committing(&fetch.group) =>
@@ -283,9 +283,9 @@ impl Shard {
         actions: &mut Vec<Action>,
     ) {
         if let Request::DeleteGroup(id) = &request
-            && let Some(part) = self.groups.delete_some_offsets_of_large_group(cx, id)
+            && let Some(part) = self.groups.run_deletion_step(cx, id)
         {
-            self.queue_records_and_responses(cx, part, actions);
+            self.carry_out_effects(cx, part, actions);
             let last = self.newest_batch_id();
             return self.defer_until_batch_is_committed(
                 cx,
@@ -295,12 +295,12 @@ impl Shard {
             );
         }
         let outcomes = self.groups.ask(cx, ask, request);
-        self.queue_records_and_responses(cx, outcomes, actions);
+        self.carry_out_effects(cx, outcomes, actions);
     }
 
     fn tick(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
-        for (ask, held) in self.uncommitted.overdue(cx.now) {
-            let refused = match held {
+        for (ask, waiter) in self.uncommitted.overdue(cx.now) {
+            let refused = match waiter {
                 CommitWaiter::Answer(response) => response.refused(GroupError::NotAvailable),
                 CommitWaiter::DeferredRequest(request) => request.refused(GroupError::NotAvailable),
             };
@@ -310,7 +310,7 @@ impl Shard {
             let Some(outcome) = self.groups.tick(cx) else {
                 break;
             };
-            self.queue_records_and_responses(cx, vec![outcome], actions);
+            self.carry_out_effects(cx, vec![outcome], actions);
         }
         if self.last_scan_batch.is_none() {
             self.run_background_scan_step(cx, Groups::sweep, actions);
@@ -323,8 +323,8 @@ impl Shard {
                 self.groups.refused(record);
             }
         }
-        for (_, held) in self.uncommitted.waiters_mut(id) {
-            if let CommitWaiter::Answer(response) = held {
+        for (_, waiter) in self.uncommitted.waiters_mut(id) {
+            if let CommitWaiter::Answer(response) = waiter {
                 *response = response.refused(GroupError::Producer(error));
             }
         }
@@ -365,8 +365,8 @@ impl Shard {
         }
         self.last_member_batch
             .retain(|_, last| *last > reached.last);
-        for (ask, held) in reached.waiters {
-            match held {
+        for (ask, waiter) in reached.waiters {
+            match waiter {
                 CommitWaiter::Answer(response) => actions.push(Action::Answer(ask, response)),
                 // Bypass `handle_request`. It would make an `OffsetFetch` with `require_stable` wait again, this time for the commits that
                 // arrived during the first wait. In a busy group, the request would never be answered.
@@ -379,12 +379,7 @@ impl Shard {
 
     /// Carries out the effects of an event on each group. Records are added to the batch that is being built. A response is sent at once,
     /// unless it must wait until the records that it depends on are committed.
-    fn queue_records_and_responses(
-        &mut self,
-        cx: &Cx<'_>,
-        outcomes: Outcomes,
-        actions: &mut Vec<Action>,
-    ) {
+    fn carry_out_effects(&mut self, cx: &Cx<'_>, outcomes: Outcomes, actions: &mut Vec<Action>) {
         for (group, fx) in outcomes {
             let Effects {
                 records,
@@ -431,10 +426,10 @@ impl Shard {
         cx: &Cx<'_>,
         id: BatchId,
         ask: AskId,
-        held: CommitWaiter,
+        waiter: CommitWaiter,
     ) {
         let until = cx.now.saturating_add(cx.settings.commit_timeout);
-        self.uncommitted.wait(id, until, (ask, held));
+        self.uncommitted.wait(id, until, (ask, waiter));
     }
 
     /// The id of the batch that holds the newest uncommitted records. This may be `open_batch`, which is still collecting records.

@@ -4,17 +4,17 @@
 //! A new assignment takes effect with a member's next heartbeat, and nothing is revoked first.
 
 mod assignor;
-mod division;
 mod members;
 mod messages;
 mod offsets;
+mod target;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_storage::time::MonoMillis;
 
-use self::division::TargetAssignment;
+use self::target::TargetAssignment;
 use super::counts::Counts;
 use super::effects::Effects;
 use super::error::GroupError;
@@ -40,7 +40,7 @@ pub(super) struct ShareGroup {
     /// How many members subscribe to each topic.
     subscribed: Counts<Arc<str>>,
     /// The target assignment. It is unused if every member gets all partitions of its topics, which is the default.
-    division: TargetAssignment,
+    target_assignment: TargetAssignment,
     /// Whether the next heartbeat must look for newly created topics. Set initially and after a change of the cluster metadata.
     are_topics_stale: bool,
     sessions: Deadlines<MemberId>,
@@ -60,7 +60,7 @@ impl ShareGroup {
             members: BTreeMap::new(),
             partitions: BTreeMap::new(),
             subscribed: Counts::default(),
-            division: TargetAssignment::default(),
+            target_assignment: TargetAssignment::default(),
             are_topics_stale: true,
             sessions: Deadlines::default(),
             member_bytes: 0,
@@ -70,18 +70,18 @@ impl ShareGroup {
 
     pub(super) fn replay(&mut self, fact: ShareFact) {
         match &fact {
-            ShareFact::Group(_) => self.apply_without_memory_accounting(fact),
+            ShareFact::Group(_) => self.store_fact(fact),
             ShareFact::Member(id, member) => {
                 self.member_bytes += member.as_ref().map_or(0, heap::share_member_bytes);
                 self.member_bytes -= self.members.get(id).map_or(0, heap::share_member_bytes);
-                self.apply_without_memory_accounting(fact);
+                self.store_fact(fact);
             }
             &(ShareFact::Partition(of, _) | ShareFact::Supplement(of, _)) => {
                 self.span_count -= self
                     .partitions
                     .get(&of)
                     .map_or(0, SnapshotWithDelta::span_count);
-                self.apply_without_memory_accounting(fact);
+                self.store_fact(fact);
                 self.span_count += self
                     .partitions
                     .get(&of)
@@ -90,11 +90,12 @@ impl ShareGroup {
         }
     }
 
-    fn apply_without_memory_accounting(&mut self, fact: ShareFact) {
+    /// Applies `fact` without updating the estimate of memory use.
+    fn store_fact(&mut self, fact: ShareFact) {
         match fact {
             ShareFact::Group(Some(value)) => self.value = value,
             ShareFact::Group(None) => {}
-            ShareFact::Member(id, member) => self.set_or_remove_member(id, member),
+            ShareFact::Member(id, member) => self.put_member(id, member),
             ShareFact::Partition(of, Some(stored)) => {
                 self.partitions.entry(of).or_default().set_snapshot(stored);
             }
@@ -107,7 +108,8 @@ impl ShareGroup {
         }
     }
 
-    fn set_or_remove_member(&mut self, id: MemberId, member: Option<ShareMember>) {
+    /// Stores the member, or removes it if `member` is `None`.
+    fn put_member(&mut self, id: MemberId, member: Option<ShareMember>) {
         let old = self.members.remove(&id);
         let old_topics = old.as_ref().map(|it| &it.topics);
         let new_topics = member.as_ref().map(|it| &it.topics);
@@ -118,14 +120,15 @@ impl ShareGroup {
             for topic in old_topics.into_iter().flatten() {
                 self.subscribed.remove(topic);
             }
-            self.division.invalidate();
+            self.target_assignment.invalidate();
         }
         if let Some(member) = member {
             self.members.insert(id, member);
         }
     }
 
-    fn apply_and_write_record(&mut self, fact: ShareFact, fx: &mut Effects) {
+    /// Applies `fact` in memory, and queues its record for the log.
+    fn write_fact(&mut self, fact: ShareFact, fx: &mut Effects) {
         self.replay(fact.clone());
         fx.write(Record {
             group: self.id.clone(),
@@ -134,12 +137,12 @@ impl ShareGroup {
     }
 
     fn write_group_record(&mut self, fx: &mut Effects) {
-        self.apply_and_write_record(ShareFact::Group(Some(self.value.clone())), fx);
+        self.write_fact(ShareFact::Group(Some(self.value.clone())), fx);
     }
 
     pub(super) fn metadata_changed(&mut self) {
         self.are_topics_stale = true;
-        self.division.invalidate();
+        self.target_assignment.invalidate();
     }
 
     pub(super) fn next_deadline(&self) -> Option<MonoMillis> {
@@ -189,7 +192,7 @@ impl ShareGroup {
     }
 
     /// Returns the number of partitions for which the group has stored state, and the estimated memory use of that state.
-    pub(super) fn stored_partition_count_and_bytes(&self) -> (usize, usize) {
+    pub(super) fn stored_partitions_size(&self) -> (usize, usize) {
         let count = self.partitions.len();
         let entry_bytes = heap::OFFSET_BYTES + size_of::<SnapshotWithDelta>();
         (

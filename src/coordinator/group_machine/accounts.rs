@@ -62,7 +62,7 @@ impl RecentSizes {
 #[derive(Debug)]
 struct MemberMemoryAccount {
     hold: Hold,
-    /// The client that is charged for the members' memory. `None` until `charge_unowned_memory_to_client` sets it.
+    /// The client that is charged for the members' memory. `None` until `charge_if_unowned` sets it.
     holder: Option<Holder>,
 }
 
@@ -146,7 +146,7 @@ impl MemoryAccounts {
     }
 
     /// Charges the group and its members to the caller, unless they are already charged to a client.
-    pub(super) fn charge_unowned_memory_to_client(&mut self, id: &GroupId, caller: &Caller) {
+    pub(super) fn charge_if_unowned(&mut self, id: &GroupId, caller: &Caller) {
         let Some(account) = self.all.get_mut(id) else {
             return;
         };

@@ -232,7 +232,7 @@ fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError
             )
         }
         Key::LegacyOffsetCommit(key) => {
-            let value = decode_optional_value(value, offset_value_from_legacy_format)?;
+            let value = decode_optional_value(value, from_legacy_offset_value)?;
             (
                 key.group,
                 Fact::Offset(to_topic_partition(&key.topic, key.partition), value),
@@ -336,7 +336,7 @@ fn to_offset_value(value: &OffsetCommitValue<'_>) -> OffsetValue {
     }
 }
 
-fn offset_value_from_legacy_format(value: &LegacyOffsetCommitValue<'_>) -> OffsetValue {
+fn from_legacy_offset_value(value: &LegacyOffsetCommitValue<'_>) -> OffsetValue {
     OffsetValue {
         offset: value.offset,
         leader_epoch: -1,

@@ -33,11 +33,7 @@ impl<T> Default for ResponseRateLimiter<T> {
 impl<T> ResponseRateLimiter<T> {
     /// Queues the responses in `together` if there are more than `RESPONSES_PER_CHUNK`. Returns the responses to send now: `together`
     /// unless it was queued, and the next chunk from the queue if one is due.
-    pub(super) fn queue_and_take_due_responses(
-        &mut self,
-        now: MonoMillis,
-        mut together: Vec<T>,
-    ) -> Vec<T> {
+    pub(super) fn pace(&mut self, now: MonoMillis, mut together: Vec<T>) -> Vec<T> {
         if together.len() > RESPONSES_PER_CHUNK {
             self.waiting.extend(together.drain(..));
         }
@@ -69,24 +65,17 @@ mod tests {
         let mut pacer = ResponseRateLimiter::default();
         let at = |millis| MonoMillis::ZERO.saturating_add(Duration::from_millis(millis));
         assert_eq!(
-            pacer
-                .queue_and_take_due_responses(at(10), (0..120).collect())
-                .len(),
+            pacer.pace(at(10), (0..120).collect()).len(),
             RESPONSES_PER_CHUNK
         );
         assert_eq!(pacer.next_send_time(), Some(at(14)));
         // A small group's responses do not wait behind the large burst.
-        assert_eq!(
-            pacer.queue_and_take_due_responses(at(11), vec![500, 501, 502]),
-            [500, 501, 502]
-        );
-        let second = pacer.queue_and_take_due_responses(at(14), Vec::new());
+        assert_eq!(pacer.pace(at(11), vec![500, 501, 502]), [500, 501, 502]);
+        let second = pacer.pace(at(14), Vec::new());
         assert_eq!(second, (25..50).collect::<Vec<_>>());
-        let left = (18..=30).step_by(4).map(|time| {
-            pacer
-                .queue_and_take_due_responses(at(time), Vec::new())
-                .len()
-        });
+        let left = (18..=30)
+            .step_by(4)
+            .map(|time| pacer.pace(at(time), Vec::new()).len());
         assert_eq!(left.collect::<Vec<_>>(), [25, 25, 20, 0]);
         assert_eq!(pacer.next_send_time(), None);
     }

@@ -1,6 +1,6 @@
 //! The inbox through which requests and notifications reach the coordinator's thread.
 //!
-//! - The number of requests is limited, and further requests are rejected immediately. Notifications need no limit: each one either
+//! - The number of requests is limited, and further requests are refused immediately. Notifications need no limit: each one either
 //!   reports the end of work that the thread started, or is merged with an earlier notification of its kind.
 //! - Sending never blocks on a full inbox, because a partition's writer sends notifications while it holds the partition's lock.
 
@@ -18,7 +18,7 @@ use super::{Job, Machine};
 use crate::caller::Caller;
 use crate::core::{BatchId, Unserved};
 
-/// The maximum number of requests that may wait for the coordinator's thread. Further requests are rejected.
+/// The maximum number of requests that may wait for the coordinator's thread. Further requests are refused.
 const QUEUED_REQUESTS_MAX: usize = 10_000;
 
 /// The channel for the response to a request.
@@ -66,12 +66,12 @@ pub(super) struct MetadataUpdate<M: Machine> {
 /// The contents of the inbox, which the thread takes all at once.
 #[derive(Debug, Default)]
 pub(super) struct Inputs<M: Machine> {
-    pub(super) asked: VecDeque<QueuedRequest<M>>,
-    pub(super) appended: Vec<AppendResult>,
-    pub(super) done: Vec<Job<M>>,
+    pub(super) requests: VecDeque<QueuedRequest<M>>,
+    pub(super) append_results: Vec<AppendResult>,
+    pub(super) finished_jobs: Vec<Job<M>>,
     /// The partitions that the thread must look at again, for example because the local replica has changed or a load is unfinished.
     pub(super) changed: BTreeSet<PartitionIndex>,
-    pub(super) news: Option<MetadataUpdate<M>>,
+    pub(super) metadata_update: Option<MetadataUpdate<M>>,
     pub(super) is_stopping: bool,
     /// How many requests the coordinator's thread has taken from the inbox but not handled yet, according to its last report. They still
     /// count towards `QUEUED_REQUESTS_MAX`.
@@ -80,11 +80,11 @@ pub(super) struct Inputs<M: Machine> {
 
 impl<M: Machine> Inputs<M> {
     fn is_empty(&self) -> bool {
-        self.asked.is_empty()
-            && self.appended.is_empty()
-            && self.done.is_empty()
+        self.requests.is_empty()
+            && self.append_results.is_empty()
+            && self.finished_jobs.is_empty()
             && self.changed.is_empty()
-            && self.news.is_none()
+            && self.metadata_update.is_none()
             && !self.is_stopping
     }
 }
@@ -107,7 +107,8 @@ impl<M: Machine> Inbox<M> {
         }
     }
 
-    fn update_inputs_and_wake_thread(&self, put: impl FnOnce(&mut Inputs<M>)) {
+    /// Changes the inputs with `put`, and wakes the thread.
+    fn post(&self, put: impl FnOnce(&mut Inputs<M>)) {
         put(&mut self.inputs.lock());
         self.wakeup.notify_one();
     }
@@ -116,63 +117,65 @@ impl<M: Machine> Inbox<M> {
     ///
     /// # Errors
     /// The inbox is full, or the thread is stopping.
-    pub(super) fn push_request(&self, asked: QueuedRequest<M>) -> Result<(), Unserved> {
+    pub(super) fn push_request(&self, queued: QueuedRequest<M>) -> Result<(), Unserved> {
         let mut inputs = self.inputs.lock();
         if inputs.is_stopping {
             return Err(Unserved::NotCoordinator);
         }
-        if inputs.asked.len() + inputs.taken_count >= QUEUED_REQUESTS_MAX {
+        if inputs.requests.len() + inputs.taken_count >= QUEUED_REQUESTS_MAX {
             return Err(Unserved::NotAvailable);
         }
-        inputs.asked.push_back(asked);
+        inputs.requests.push_back(queued);
         drop(inputs);
         self.wakeup.notify_one();
         Ok(())
     }
 
     pub(super) fn push_append_result(&self, appended: AppendResult) {
-        self.update_inputs_and_wake_thread(|inputs| inputs.appended.push(appended));
+        self.post(|inputs| inputs.append_results.push(appended));
     }
 
     pub(super) fn push_finished_job(&self, job: Job<M>) {
         // Drop the job if the thread is stopping. A job holds an `Arc` of the inbox, so a job that stayed in the inbox would form a
         // reference cycle and leak.
-        self.update_inputs_and_wake_thread(|inputs| {
-            inputs.done.extend((!inputs.is_stopping).then_some(job));
+        self.post(|inputs| {
+            inputs
+                .finished_jobs
+                .extend((!inputs.is_stopping).then_some(job));
         });
     }
 
     pub(super) fn mark_partition_changed(&self, partition: PartitionIndex) {
-        self.update_inputs_and_wake_thread(|inputs| {
+        self.post(|inputs| {
             inputs.changed.insert(partition);
         });
     }
 
-    pub(super) fn push_metadata_update(&self, news: MetadataUpdate<M>) {
-        self.update_inputs_and_wake_thread(|inputs| match &mut inputs.news {
+    pub(super) fn push_metadata_update(&self, update: MetadataUpdate<M>) {
+        self.post(|inputs| match &mut inputs.metadata_update {
             Some(waiting) => {
-                waiting.image = news.image;
-                waiting.deleted.extend(news.deleted);
-                waiting.concerns_shards |= news.concerns_shards;
-                waiting.settings = news.settings;
+                waiting.image = update.image;
+                waiting.deleted.extend(update.deleted);
+                waiting.concerns_shards |= update.concerns_shards;
+                waiting.settings = update.settings;
             }
-            None => inputs.news = Some(news),
+            None => inputs.metadata_update = Some(update),
         });
     }
 
     pub(super) fn request_stop(&self) {
-        self.update_inputs_and_wake_thread(|inputs| inputs.is_stopping = true);
+        self.post(|inputs| inputs.is_stopping = true);
     }
 
     pub(super) fn has_input(&self) -> bool {
         !self.inputs.lock().is_empty()
     }
 
-    /// Takes the contents of the inbox, waiting up to `wait` while it is empty. `undecided` is the number of requests that the thread
+    /// Takes the contents of the inbox, waiting up to `wait` while it is empty. `taken_count` is the number of requests that the thread
     /// has taken earlier and not handled yet.
-    pub(super) fn wait_and_take_inputs(&self, wait: Duration, undecided: usize) -> Inputs<M> {
+    pub(super) fn receive(&self, wait: Duration, taken_count: usize) -> Inputs<M> {
         let mut inputs = self.inputs.lock();
-        inputs.taken_count = undecided;
+        inputs.taken_count = taken_count;
         let mut inputs = self
             .wakeup
             .wait_timeout_while(inputs, wait, |inputs| inputs.is_empty());
@@ -180,7 +183,7 @@ impl<M: Machine> Inbox<M> {
         let is_stopping = inputs.is_stopping;
         let taken = std::mem::take(&mut *inputs);
         inputs.is_stopping = is_stopping;
-        inputs.taken_count = undecided;
+        inputs.taken_count = taken_count;
         taken
     }
 }

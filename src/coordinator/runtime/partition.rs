@@ -4,7 +4,7 @@
 //!   until they are committed. A later leader therefore cannot contradict its responses. Only list requests do not wait for that commit.
 //! - Batches are appended one at a time and in order. If an append fails permanently, the shard is unloaded, because later batches may
 //!   depend on the failed batch.
-//! - The shard stays loaded if the log merely rejects the producer of a transactional batch, because no other batch depends on that one.
+//! - The shard stays loaded if the log merely refuses the producer of a transactional batch, because no other batch depends on that one.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
@@ -43,7 +43,7 @@ const APPEND_TIMEOUT: Duration = Duration::from_mins(1);
 /// A shard (one partition's coordinator state) counts as large if its log end offset is at least this. A large shard is dropped on a
 /// separate thread, so that freeing its memory does not stall the coordinator's thread.
 const LARGE_SHARD_RECORDS_MIN: u64 = 2000;
-/// When the map of unanswered requests (`ActiveShard::asked`) is empty, it is shrunk to this capacity.
+/// When the map of unanswered requests (`ActiveShard::pending_requests`) is empty, it is shrunk to this capacity.
 const EMPTY_REQUEST_MAP_CAPACITY: usize = 256;
 
 /// One partition of the coordinator's internal topic, with its local replica and, if this broker leads it, its state machine (shard).
@@ -56,7 +56,7 @@ pub(super) struct Partition<M: Machine> {
     _watching: Watching,
     waker: Waker,
     state: State<M>,
-    load: ReplayCursor,
+    replay_cursor: ReplayCursor,
     /// The last known log end offset. It serves as an estimate of the shard's size: a large shard is freed on a separate thread.
     log_end: Offset,
     /// Adds a problem to the node's list when loading or writing this partition fails. The problem stays listed until this broker serves
@@ -89,11 +89,11 @@ struct ActiveShard<M: Machine> {
     shard: M,
     /// A liveness token. Appends and jobs hold weak references to the token, to detect that their shard has been unloaded.
     life: Arc<()>,
-    asked: HashMap<AskId, ResponseSender<M>>,
+    pending_requests: HashMap<AskId, ResponseSender<M>>,
     next_ask: u64,
     /// The batches whose append is not confirmed yet, in order. The first may already have been submitted to the replica.
     unappended_batches: VecDeque<Encoded>,
-    sending: AppendState,
+    append_state: AppendState,
 }
 
 /// The state of the first batch in `ActiveShard::unappended_batches`.
@@ -169,7 +169,7 @@ impl<M: Machine> Partition<M> {
             replica,
             waker: Waker::from(watcher),
             state: State::Unloaded,
-            load: ReplayCursor::default(),
+            replay_cursor: ReplayCursor::default(),
             log_end: Offset::ZERO,
             reporter: counters.problems.reporter(),
             holdings: counters.holdings.clone(),
@@ -181,27 +181,29 @@ impl<M: Machine> Partition<M> {
         Arc::ptr_eq(&self.replica, replica)
     }
 
-    pub(super) fn handle_request(&mut self, cx: &Cx<'_, M::Settings>, asked: QueuedRequest<M>) {
+    pub(super) fn handle_request(&mut self, cx: &Cx<'_, M::Settings>, queued: QueuedRequest<M>) {
         let why = match &mut self.state {
             State::Serving(serving) => {
                 let ask = AskId(serving.next_ask);
                 serving.next_ask += 1;
-                serving.asked.insert(ask, asked.to);
-                let caller = asked.caller.as_ref();
-                let kind = M::kind_of(&asked.request);
+                serving.pending_requests.insert(ask, queued.to);
+                let caller = queued.caller.as_ref();
+                let kind = M::kind_of(&queued.request);
                 let cause = fmt::from_fn(|f| match caller {
                     Some(caller) => write!(f, "a request ({kind}) of {caller}"),
                     None => write!(f, "a request ({kind})"),
                 });
                 return steps::time(&cause, || {
-                    serving.shard.handle_request(cx, ask, asked.request, caller);
+                    serving
+                        .shard
+                        .handle_request(cx, ask, queued.request, caller);
                 });
             }
             State::Unloaded => Unserved::NotCoordinator,
             State::AwaitingCommit(_, _, shard) => {
-                if let Some(listing) = shard.list(cx, &asked.request) {
+                if let Some(listing) = shard.list(cx, &queued.request) {
                     // Sending fails only if the caller has stopped waiting.
-                    let _ = asked.to.send(Ok(listing));
+                    let _ = queued.to.send(Ok(listing));
                     return;
                 }
                 Unserved::LoadInProgress
@@ -209,7 +211,7 @@ impl<M: Machine> Partition<M> {
             State::Opening(_) | State::Loading(..) => Unserved::LoadInProgress,
             State::Damaged(_) | State::Broken(..) => Unserved::NotAvailable,
         };
-        asked.refuse(why);
+        queued.refuse(why);
     }
 
     pub(super) fn handle_finished_job(&mut self, cx: &Cx<'_, M::Settings>, job: Job<M>) {
@@ -223,12 +225,12 @@ impl<M: Machine> Partition<M> {
     pub(super) fn apply_metadata_update(
         &mut self,
         cx: &Cx<'_, M::Settings>,
-        news: &MetadataUpdate<M>,
+        update: &MetadataUpdate<M>,
     ) {
         if let State::Serving(serving) = &mut self.state
-            && news.concerns_shards
+            && update.concerns_shards
         {
-            let event = Event::Metadata(news.deleted.clone());
+            let event = Event::Metadata(update.deleted.clone());
             serving.shard.handle(cx, event);
         }
     }
@@ -251,13 +253,14 @@ impl<M: Machine> Partition<M> {
             }
             // After a transient error, keep the shard and retry the batch later. Requests that wait too long are timed out by the shard.
             Err(error) if is_transient_error(&error) => {
-                serving.sending = AppendState::RetryAt(cx.now.saturating_add(APPEND_RETRY_DELAY));
+                serving.append_state =
+                    AppendState::RetryAt(cx.now.saturating_add(APPEND_RETRY_DELAY));
                 return;
             }
             Err(error) => return self.unload_after_write_failure(cx.now, &error),
         };
         serving.unappended_batches.pop_front();
-        serving.sending = AppendState::NotSubmitted;
+        serving.append_state = AppendState::NotSubmitted;
         serving.shard.handle(cx, event);
     }
 
@@ -302,7 +305,7 @@ impl<M: Machine> Partition<M> {
             | State::Damaged(_) => None,
             State::Opening(at) | State::Broken(_, at) => Some(*at),
             State::Serving(serving) => {
-                let again = match serving.sending {
+                let again = match serving.append_state {
                     AppendState::RetryAt(at) => Some(at),
                     AppendState::NotSubmitted
                     | AppendState::Queueing(_)
@@ -358,10 +361,10 @@ impl<M: Machine> Partition<M> {
         let high_watermark = led.high_watermark();
         // Reload the shard if records that it has already replayed were truncated. That can happen without a new leader epoch, when
         // the mirroring between two clusters is reversed.
-        let was_cut = M::FOLLOWS_LOG && high_watermark < self.load.next_offset();
+        let was_cut = M::FOLLOWS_LOG && high_watermark < self.replay_cursor.next_offset();
         if !is_of_epoch || was_cut {
             self.unload(Unserved::NotCoordinator);
-            self.load = ReplayCursor::new(&led.log);
+            self.replay_cursor = ReplayCursor::new(&led.log);
             let shard = Box::new(M::counting_in(&self.holdings));
             self.state = State::Loading(epoch, led.log.clone(), shard);
         }
@@ -391,14 +394,16 @@ impl<M: Machine> Partition<M> {
         let (epoch, committed) = (led.state.leader_epoch, led.high_watermark());
         let read = match &mut self.state {
             State::Loading(_, _, shard) | State::AwaitingCommit(_, _, shard) if M::FOLLOWS_LOG => {
-                self.load.replay_chunk(&led.log, committed, &mut **shard)
+                self.replay_cursor
+                    .replay_chunk(&led.log, committed, &mut **shard)
             }
             State::Serving(serving) if M::FOLLOWS_LOG => {
-                self.load
+                self.replay_cursor
                     .replay_chunk(&led.log, committed, &mut serving.shard)
             }
             State::Loading(_, log, shard) => {
-                self.load.replay_chunk(log, log.log_end(), &mut **shard)
+                self.replay_cursor
+                    .replay_chunk(log, log.log_end(), &mut **shard)
             }
             _ => Ok(true),
         };
@@ -410,14 +415,14 @@ impl<M: Machine> Partition<M> {
                 return true;
             }
             Ok(false) => self.inbox.mark_partition_changed(self.index),
-            Err(error) if self.is_loading_or_current_log_damaged(led) => {
+            Err(error) if self.has_known_damage(led) => {
                 self.unload(Unserved::NotAvailable);
                 self.state = State::Damaged(epoch);
                 self.report_unavailable(
                     "this partition of the internal topic is damaged, so it has no coordinator until it is repaired",
                     &error,
                 );
-                // Look at the partition again at once. The load used an older snapshot of the log, so the damage may already be repaired.
+                // Look at the partition again at once. The load used an older view of the log, so the damage may already be repaired.
                 self.inbox.mark_partition_changed(self.index);
             }
             Err(error) => {
@@ -434,13 +439,13 @@ impl<M: Machine> Partition<M> {
 
     /// Whether the log is known to be damaged, which would explain why the coordinator failed to load it. Checks both the view of the log
     /// that the load was reading, and the current view in `led`.
-    fn is_loading_or_current_log_damaged(&self, led: &Led) -> bool {
+    fn has_known_damage(&self, led: &Led) -> bool {
         let read_damaged_view =
             matches!(&self.state, State::Loading(_, log, _) if is_log_damaged(log));
         read_damaged_view || is_log_damaged(&led.log)
     }
 
-    /// Discards the shard, and rejects its waiting requests with `why`.
+    /// Discards the shard, and refuses its waiting requests with `why`.
     fn unload(&mut self, why: Unserved) {
         let state = std::mem::replace(&mut self.state, State::Unloaded);
         let is_large = self.log_end >= Offset::ZERO.saturating_add(LARGE_SHARD_RECORDS_MIN);
@@ -449,10 +454,10 @@ impl<M: Machine> Partition<M> {
                 // A large shard is dropped later, on another thread. Invalidate the weak references to `life` now, so that the results of
                 // the shard's pending appends and jobs are ignored.
                 serving.life = Arc::default();
-                drop_shard_in_background_if_large(is_large, move || serving.shut_down_shard(why));
+                drop_shard(is_large, move || serving.shut_down_shard(why));
             }
             State::Loading(_, _, shard) | State::AwaitingCommit(_, _, shard) => {
-                drop_shard_in_background_if_large(is_large, move || drop(shard));
+                drop_shard(is_large, move || drop(shard));
             }
             State::Unloaded | State::Opening(_) | State::Damaged(_) | State::Broken(..) => {}
         }
@@ -471,7 +476,7 @@ impl<M: Machine> Partition<M> {
         for output in outputs {
             match output {
                 Output::Answer(ask, response) => {
-                    if let Some(to) = serving.asked.remove(&ask) {
+                    if let Some(to) = serving.pending_requests.remove(&ask) {
                         // Sending fails only if the caller has stopped waiting.
                         let _ = to.send(Ok(response));
                     }
@@ -490,8 +495,10 @@ impl<M: Machine> Partition<M> {
                 }
             }
         }
-        if serving.asked.is_empty() {
-            serving.asked.shrink_to(EMPTY_REQUEST_MAP_CAPACITY);
+        if serving.pending_requests.is_empty() {
+            serving
+                .pending_requests
+                .shrink_to(EMPTY_REQUEST_MAP_CAPACITY);
         }
         self.submit_next_batch(cx.now);
     }
@@ -501,7 +508,7 @@ impl<M: Machine> Partition<M> {
         let State::Serving(serving) = &mut self.state else {
             return;
         };
-        let is_time = match serving.sending {
+        let is_time = match serving.append_state {
             AppendState::NotSubmitted => true,
             AppendState::RetryAt(at) => at <= now,
             AppendState::Queueing(_) | AppendState::Appending => false,
@@ -515,12 +522,12 @@ impl<M: Machine> Partition<M> {
                 record_count: next.record_count as u64,
             });
             let request = produce_request(next, serving.epoch, now, asker);
-            serving.sending = AppendState::Queueing(Submission::from(request));
+            serving.append_state = AppendState::Queueing(Submission::from(request));
         }
-        if let AppendState::Queueing(submission) = &mut serving.sending
+        if let AppendState::Queueing(submission) = &mut serving.append_state
             && self.replica.poll_submit(submission, &self.waker).is_ready()
         {
-            serving.sending = AppendState::Appending;
+            serving.append_state = AppendState::Appending;
         }
     }
 
@@ -561,22 +568,22 @@ impl<M: Machine> ActiveShard<M> {
         Self {
             epoch,
             shard,
-            asked: HashMap::new(),
+            pending_requests: HashMap::new(),
             next_ask: 0,
             life: Arc::default(),
             unappended_batches: VecDeque::new(),
-            sending: AppendState::NotSubmitted,
+            append_state: AppendState::NotSubmitted,
         }
     }
 
-    /// Sends the responses that are ready, and rejects all other waiting requests with `why`.
+    /// Sends the responses that are ready, and refuses all other waiting requests with `why`.
     fn shut_down_shard(mut self, why: Unserved) {
         for (ask, response) in self.shard.end() {
-            if let Some(to) = self.asked.remove(&ask) {
+            if let Some(to) = self.pending_requests.remove(&ask) {
                 let _ = to.send(Ok(response));
             }
         }
-        for to in self.asked.into_values() {
+        for to in self.pending_requests.into_values() {
             let _ = to.send(Err(why));
         }
     }
@@ -584,7 +591,7 @@ impl<M: Machine> ActiveShard<M> {
 
 /// Runs `end`, a closure that drops a shard. Freeing a large shard is slow, so if `is_large` is set, `end` runs on a new thread. If the
 /// thread cannot be started, `end` runs on the current thread.
-fn drop_shard_in_background_if_large<F: FnOnce() + Send + 'static>(is_large: bool, end: F) {
+fn drop_shard<F: FnOnce() + Send + 'static>(is_large: bool, end: F) {
     if !is_large {
         return end();
     }

@@ -19,7 +19,7 @@ use ottla_telemetry::{clock, steps};
 use super::Machine;
 use super::inbox::{Inbox, Inputs, MetadataUpdate, QueuedRequest};
 use super::partition::Partition;
-use super::turns::RoundRobinQueue;
+use super::round_robin::RoundRobinQueue;
 use crate::core::deadlines::Deadlines;
 use crate::core::{Cx, Unserved};
 
@@ -31,7 +31,7 @@ const LOOP_PHASE_TIME_LIMIT: Duration = Duration::from_millis(1);
 /// background work in every iteration would add to the commit's latency.
 const BACKGROUND_WORK_INTERVAL_UNDER_LOAD: Duration = Duration::from_millis(5);
 
-pub(super) struct Worker<M: Machine> {
+pub(super) struct CoordinatorThread<M: Machine> {
     me: BrokerId,
     settings: M::Settings,
     replicas: Arc<Replicas>,
@@ -39,14 +39,14 @@ pub(super) struct Worker<M: Machine> {
     image: Arc<MetadataImage>,
     partitions: BTreeMap<PartitionIndex, Partition<M>>,
     deadlines: Deadlines<PartitionIndex>,
-    asked: RoundRobinQueue<QueuedRequest<M>>,
+    requests: RoundRobinQueue<QueuedRequest<M>>,
     /// The partitions whose deadline has passed, in the order in which their background work runs.
     due: VecDeque<PartitionIndex>,
     /// When the phase for background work last ran.
     background_ran_at: Duration,
 }
 
-impl<M: Machine> Worker<M> {
+impl<M: Machine> CoordinatorThread<M> {
     pub(super) fn new(
         me: BrokerId,
         settings: M::Settings,
@@ -61,7 +61,7 @@ impl<M: Machine> Worker<M> {
             image: Arc::default(),
             partitions: BTreeMap::new(),
             deadlines: Deadlines::default(),
-            asked: RoundRobinQueue::new(),
+            requests: RoundRobinQueue::new(),
             due: VecDeque::new(),
             background_ran_at: Duration::ZERO,
         }
@@ -70,32 +70,32 @@ impl<M: Machine> Worker<M> {
     pub(super) fn run(mut self) {
         self.replicas.counters().steps.attach();
         loop {
-            let mail = self
+            let inputs = self
                 .inbox
-                .wait_and_take_inputs(self.sleep_time(), self.asked.item_count());
-            if mail.is_stopping {
-                return self.stop(mail.asked);
+                .receive(self.sleep_time(), self.requests.item_count());
+            if inputs.is_stopping {
+                return self.stop(inputs.requests);
             }
-            self.run_iteration(mail);
+            self.run_iteration(inputs);
         }
     }
 
     /// How long the thread may sleep while its inbox is empty.
     fn sleep_time(&self) -> Duration {
-        if self.asked.item_count() > 0 || !self.due.is_empty() {
+        if self.requests.item_count() > 0 || !self.due.is_empty() {
             return Duration::ZERO;
         }
         let next = self.deadlines.next();
         next.map_or(SLEEP_MAX, |next| next.since(clock::mono()).min(SLEEP_MAX))
     }
 
-    fn run_iteration(&mut self, mail: Inputs<M>) {
-        let mut touched = mail.changed;
-        if let Some(mut news) = mail.news {
-            news.concerns_shards |= news.image.feature_level() < self.image.feature_level();
-            news.concerns_shards |= news.image.read_only() != self.image.read_only();
+    fn run_iteration(&mut self, inputs: Inputs<M>) {
+        let mut touched = inputs.changed;
+        if let Some(mut update) = inputs.metadata_update {
+            update.concerns_shards |= update.image.feature_level() < self.image.feature_level();
+            update.concerns_shards |= update.image.read_only() != self.image.read_only();
             steps::time(&"a change of the metadata", || {
-                self.apply_metadata_update(&news, &mut touched);
+                self.apply_metadata_update(&update, &mut touched);
             });
         }
         let image = self.image.clone();
@@ -107,28 +107,28 @@ impl<M: Machine> Worker<M> {
             settings: &self.settings,
         };
         // Handle finished appends first, so that the shards know their results when they handle the new requests.
-        for appended in mail.appended {
+        for appended in inputs.append_results {
             touched.insert(appended.partition);
             if let Some(partition) = self.partitions.get_mut(&appended.partition) {
                 partition.handle_append_result(&cx, appended);
             }
         }
-        for job in mail.done {
+        for job in inputs.finished_jobs {
             touched.insert(job.partition);
             if let Some(partition) = self.partitions.get_mut(&job.partition) {
                 partition.handle_finished_job(&cx, job);
             }
         }
-        for asked in mail.asked {
-            self.asked.push(asked.partition, asked);
+        for queued in inputs.requests {
+            self.requests.push(queued.partition, queued);
         }
-        for asked in take_until_time_limit(|| self.asked.pop()) {
-            match self.partitions.get_mut(&asked.partition) {
+        for queued in take_until_time_limit(|| self.requests.pop()) {
+            match self.partitions.get_mut(&queued.partition) {
                 Some(partition) => {
-                    touched.insert(asked.partition);
-                    partition.handle_request(&cx, asked);
+                    touched.insert(queued.partition);
+                    partition.handle_request(&cx, queued);
                 }
-                None => asked.refuse(Unserved::NotCoordinator),
+                None => queued.refuse(Unserved::NotCoordinator),
             }
         }
         for index in touched {
@@ -143,7 +143,7 @@ impl<M: Machine> Worker<M> {
                 self.due.push_back(index);
             }
         }
-        let is_needed = self.asked.item_count() > 0 || self.inbox.has_input();
+        let is_needed = self.requests.item_count() > 0 || self.inbox.has_input();
         if is_needed
             && clock::uptime() < self.background_ran_at + BACKGROUND_WORK_INTERVAL_UNDER_LOAD
         {
@@ -162,11 +162,11 @@ impl<M: Machine> Worker<M> {
     /// Applies a metadata update. Adds the partitions that this broker now leads, and unloads all others.
     fn apply_metadata_update(
         &mut self,
-        news: &MetadataUpdate<M>,
+        update: &MetadataUpdate<M>,
         touched: &mut BTreeSet<PartitionIndex>,
     ) {
-        self.image = news.image.clone();
-        self.settings = news.settings.clone();
+        self.image = update.image.clone();
+        self.settings = update.settings.clone();
         let topic = self.image.topics().by_name(M::TOPIC);
         let all = topic.into_iter().flat_map(|topic| {
             let led = topic
@@ -189,7 +189,7 @@ impl<M: Machine> Worker<M> {
             now: clock::mono(),
             wall: clock::wall(),
             expiry: clock::expiry(),
-            image: &news.image,
+            image: &update.image,
             settings: &self.settings,
         };
         let counters = self.replicas.counters();
@@ -197,14 +197,14 @@ impl<M: Machine> Worker<M> {
             let partition = self.partitions.entry(index);
             let partition =
                 partition.or_insert_with(|| Partition::new(index, replica, &self.inbox, counters));
-            partition.apply_metadata_update(&cx, news);
+            partition.apply_metadata_update(&cx, update);
             touched.insert(index);
         }
     }
 
-    fn stop(mut self, asked: impl IntoIterator<Item = QueuedRequest<M>>) {
-        for asked in std::iter::from_fn(|| self.asked.pop()).chain(asked) {
-            asked.refuse(Unserved::NotCoordinator);
+    fn stop(mut self, requests: impl IntoIterator<Item = QueuedRequest<M>>) {
+        for queued in std::iter::from_fn(|| self.requests.pop()).chain(requests) {
+            queued.refuse(Unserved::NotCoordinator);
         }
         self.partitions
             .values_mut()

@@ -56,7 +56,7 @@ impl Acknowledgements {
         is_renewal: bool,
     ) -> Result<(), AckError> {
         let malformed = |reason| Err(AckError::Malformed(reason));
-        // As in Kafka, an overlap of exactly one offset passes this check. `Window::acknowledge` rejects it later.
+        // As in Kafka, an overlap of exactly one offset passes this check. `Window::acknowledge` refuses it later.
         if first > last || first < self.0.last().map_or(-1, |(range, _)| range.end - 1) {
             return malformed("The acknowledged ranges must ascend and must not overlap.");
         }

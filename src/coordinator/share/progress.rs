@@ -152,7 +152,7 @@ pub struct Stored {
 
 impl Stored {
     /// Builds the request with which a partition's leader loads a share group's progress from the coordinator. `claim` is a fencing token:
-    /// after the load, the coordinator rejects requests with a lower one.
+    /// after the load, the coordinator refuses requests with a lower one.
     pub fn load(claim: Claim) -> Self {
         Self {
             claim,
@@ -160,7 +160,7 @@ impl Stored {
         }
     }
 
-    /// Applies a partition leader's request to load or save the progress. Returns the new state, or `None` if the request is rejected
+    /// Applies a partition leader's request to load or save the progress. Returns the new state, or `None` if the request is refused
     /// (invariant C4). A load needs a higher fencing token (`claim`) than the stored one. A save needs the same token and a higher
     /// revision.
     pub(crate) fn state_after_load_or_save(&self, request: Self) -> Option<Self> {

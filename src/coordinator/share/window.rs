@@ -221,7 +221,7 @@ impl Window {
             self.tally.expired = self.tally.expired.saturating_add(count);
             self.touch();
             let deleted = self.start..log_start;
-            self.reserve_or_finish_available_records(&[(deleted, None)]);
+            self.edit_available_records(&[(deleted, None)]);
         }
         count
     }
@@ -312,7 +312,7 @@ impl Window {
             return None;
         }
         self.revision = revision;
-        self.reserve_or_finish_available_records(&edits);
+        self.edit_available_records(&edits);
         let reserved = edits
             .into_iter()
             .filter_map(|(offsets, by)| by.map(|_| offsets));
@@ -363,7 +363,7 @@ impl Window {
                 run.state = RecordState::Available;
             }
         }
-        self.merge_equal_runs_and_advance_start_offset();
+        self.compact_runs();
     }
 
     /// Applies all acknowledgements or none. As in Kafka, offsets below the start offset are ignored.
@@ -380,7 +380,7 @@ impl Window {
         rules: &ShareRules,
     ) -> Result<Revision, AckError> {
         let mut checked = self.start;
-        for (offsets, verdict) in acks.0.iter().filter(|it| it.0.end > self.start) {
+        for (offsets, ack_type) in acks.0.iter().filter(|it| it.0.end > self.start) {
             let first = offsets.start.max(self.start);
             if first < checked || self.runs.is_empty() {
                 return Err(AckError::NotHeld(first));
@@ -397,12 +397,12 @@ impl Window {
             if let Some(run) = runs.find(|run| !run.is_acquired_by(member)) {
                 return Err(AckError::NotHeld(run.offsets.start.max(first)));
             }
-            if *verdict == AckType::Renew && !rules.may_renew {
+            if *ack_type == AckType::Renew && !rules.may_renew {
                 return Err(AckError::RenewalDisabled);
             }
             checked = offsets.end;
         }
-        self.update_records_in_ranges(&acks.0, |run, verdict| match verdict {
+        self.update_records_in_ranges(&acks.0, |run, ack_type| match ack_type {
             AckType::Accept => run.mark_finished(),
             AckType::Release => run.fail_delivery(rules),
             AckType::Reject => {
@@ -428,7 +428,7 @@ impl Window {
                 run.fail_delivery(rules);
             }
             self.touch();
-            self.merge_equal_runs_and_advance_start_offset();
+            self.compact_runs();
         }
     }
 
@@ -452,7 +452,7 @@ impl Window {
         }
         if has_changed {
             self.touch();
-            self.merge_equal_runs_and_advance_start_offset();
+            self.compact_runs();
         }
     }
 
@@ -648,7 +648,7 @@ impl Window {
 
     /// Applies `edits`, each of which names an offset range. An edit with `Some(revision)` reserves the range's records under that
     /// revision. An edit with `None` marks them as finished. Only records in the `Available` state are changed.
-    fn reserve_or_finish_available_records(&mut self, edits: &[(Range<i64>, Option<Revision>)]) {
+    fn edit_available_records(&mut self, edits: &[(Range<i64>, Option<Revision>)]) {
         let end = self.end_offset();
         let beyond = edits.last().filter(|(last, _)| last.end > end);
         self.runs
@@ -689,12 +689,12 @@ impl Window {
                 self.runs.push(part);
             }
         }
-        self.merge_equal_runs_and_advance_start_offset();
+        self.compact_runs();
     }
 
     /// Merges neighbouring runs (ranges of offsets) that have the same state and failure count. Then advances the start offset past
     /// finished records.
-    fn merge_equal_runs_and_advance_start_offset(&mut self) {
+    fn compact_runs(&mut self) {
         self.runs.dedup_by(|next, run| {
             let is_same = run.state == next.state && run.failures == next.failures;
             if is_same {

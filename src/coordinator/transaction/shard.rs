@@ -4,7 +4,7 @@
 //! - A request sees all earlier changes, including uncommitted changes. A result or error that reveals a transactional id's state
 //!   therefore waits until the id's latest record is committed, so that no failover can undo it. List requests do not wait.
 //! - Invariant C3: the shard requests a transaction's markers only after the record with its outcome is committed.
-//! - A request that arrives while markers are being written waits briefly for them. Kafka rejects such a request, which makes the
+//! - A request that arrives while markers are being written waits briefly for them. Kafka refuses such a request, which makes the
 //!   client back off.
 //! - Invariant X7: no transaction begins in a read-only cluster. A standby also aborts the open ones and confirms no commit, because
 //!   a failover may have aborted their records.
@@ -105,8 +105,8 @@ pub struct Shard {
     /// The ids whose next transaction a read-only cluster has kept from beginning. librdkafka aborts it when its records time out.
     unopened: BTreeSet<TransactionalId>,
     /// The records for the next batch.
-    open: Vec<Record>,
-    next_batch_bytes: usize,
+    open_batch: Vec<Record>,
+    open_batch_bytes: usize,
     uncommitted: Uncommitted<Vec<Markers>, (AskId, Response)>,
     /// Maps a transactional id to the newest uncommitted batch that changes the id. Responses about the id wait for that batch to commit.
     last_batch: BTreeMap<TransactionalId, BatchId>,
@@ -162,8 +162,7 @@ impl Shard {
                 || self.deadlines.get(id).is_none()
                 || is_standby(cx)
             {
-                self.deadlines
-                    .put(id.clone(), txn_timeout_or_id_expiry_time(cx, transaction));
+                self.deadlines.put(id.clone(), deadline_of(cx, transaction));
             }
             last = Some(id);
         }
@@ -171,7 +170,7 @@ impl Shard {
     }
 
     fn uncommitted_record_count(&self) -> usize {
-        self.uncommitted.record_count() + self.open.len()
+        self.uncommitted.record_count() + self.open_batch.len()
     }
 
     fn can_write_more_expiry_records(&self) -> bool {
@@ -222,11 +221,11 @@ impl Shard {
 
     /// Turns the records collected since the last flush into one batch, and adds the action that appends it.
     pub fn flush(&mut self, actions: &mut Vec<Action>) {
-        if self.open.is_empty() {
+        if self.open_batch.is_empty() {
             return;
         }
-        let records = std::mem::take(&mut self.open);
-        self.next_batch_bytes = 0;
+        let records = std::mem::take(&mut self.open_batch);
+        self.open_batch_bytes = 0;
         let markers = records
             .iter()
             .filter_map(|it| markers_if_prepared(&it.id, it.value.as_ref()?));
@@ -316,9 +315,7 @@ impl Shard {
                     None => Transaction::first(init, cx.wall),
                 }
             }
-            Operation::Add(add, _) if restored_topic_awaits_txn_marker(cx, add) => {
-                Err(TxnError::Concurrent)
-            }
+            Operation::Add(add, _) if awaits_earlier_marker(cx, add) => Err(TxnError::Concurrent),
             Operation::Add(add, version) => of_producer?.add(add, *version, cx.wall),
             Operation::Verify(verify) => of_producer?.verify(verify),
             Operation::End(end) if !end.is_commit && self.unopened.contains(id) => {
@@ -332,7 +329,7 @@ impl Shard {
         }
     }
 
-    /// Rejects a write while too many records are uncommitted. Also rejects an open transaction whose record would be too large, because
+    /// Refuses a write while too many records are uncommitted. Also refuses an open transaction whose record would be too large, because
     /// the append would fail and force a reload of the whole shard.
     fn check_write_limits(&self, cx: &Cx<'_>, id: &str, step: Step) -> Result<Step, TxnError> {
         let (Step::Write(next, _) | Step::Wait(Some(next))) = &step else {
@@ -385,11 +382,11 @@ impl Shard {
             value = Some(completed);
         }
         let bytes = id.len() + value.as_ref().map_or(0, Transaction::bytes);
-        if self.next_batch_bytes + bytes > BATCH_BYTES_MAX.min(cx.settings.topic.event_bytes_max())
+        if self.open_batch_bytes + bytes > BATCH_BYTES_MAX.min(cx.settings.topic.event_bytes_max())
         {
             self.flush(actions);
         }
-        self.next_batch_bytes += bytes;
+        self.open_batch_bytes += bytes;
         let before = match &value {
             Some(value) => self.all.insert(id.clone(), value.clone()),
             None => self.all.remove(id),
@@ -401,13 +398,11 @@ impl Shard {
             self.unopened.remove(id);
         }
         if !(is_open(&before) && is_open(&value)) {
-            let next = value
-                .as_ref()
-                .and_then(|value| txn_timeout_or_id_expiry_time(cx, value));
+            let next = value.as_ref().and_then(|value| deadline_of(cx, value));
             self.deadlines.put(id.clone(), next);
         }
         self.last_batch.insert(id.clone(), self.uncommitted.next());
-        self.open.push(Record {
+        self.open_batch.push(Record {
             id: id.clone(),
             value,
         });
@@ -515,7 +510,7 @@ fn list_matching_transactions<'a>(
 
 /// Whether a topic in `add` was deleted and restored, and may still lack the marker of this producer's earlier transaction. If so, the
 /// producer must wait, because that marker would also end its new transaction.
-fn restored_topic_awaits_txn_marker(cx: &Cx<'_>, add: &Partitions) -> bool {
+fn awaits_earlier_marker(cx: &Cx<'_>, add: &Partitions) -> bool {
     let deletions = cx.image.deletions();
     let is_waiting = |of: &TopicPartition| match cx.image.topics().by_name(&of.topic) {
         Some(topic) => deletions
@@ -537,7 +532,7 @@ fn duration_from_millis_or_zero(count: impl TryInto<u64>) -> Duration {
 
 /// When an open transaction times out, or an idle id expires. Even if the wall clock has jumped back, the deadline is at most one full
 /// timeout or expiration period away.
-fn txn_timeout_or_id_expiry_time(cx: &Cx<'_>, transaction: &Transaction) -> Option<MonoMillis> {
+fn deadline_of(cx: &Cx<'_>, transaction: &Transaction) -> Option<MonoMillis> {
     let (now, since, whole) = match transaction.state {
         State::Ongoing if is_standby(cx) => return Some(cx.now),
         State::Ongoing => (

@@ -35,7 +35,7 @@ struct TestCoordinator {
     log: Vec<Record>,
     markers: Vec<Markers>,
     answers: BTreeMap<AskId, Response>,
-    asked: u64,
+    request_count: u64,
 }
 
 impl TestCoordinator {
@@ -81,12 +81,12 @@ impl TestCoordinator {
     }
 
     fn send_request(&mut self, id: &str, operation: Operation) -> AskId {
-        self.asked += 1;
+        self.request_count += 1;
         self.handle_event(Event::Ask(
-            AskId(self.asked),
+            AskId(self.request_count),
             Request::Of(id.into(), operation),
         ));
-        AskId(self.asked)
+        AskId(self.request_count)
     }
 
     /// Appends and commits all batches that the shard has requested.
@@ -575,7 +575,7 @@ fn a_new_expiration_setting_applies_to_ids_that_are_already_idle() {
 }
 
 /// Regression: the shard expired ids faster than the log committed the tombstones. The tombstones used up the limit on uncommitted
-/// records, so all producers were rejected.
+/// records, so all producers were refused.
 #[test]
 fn a_mass_expiry_of_ids_does_not_block_producers() {
     let mut world = coordinator_with_idle_ids(21_000);

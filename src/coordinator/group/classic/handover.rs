@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::join::reject_waiting_requests;
+use super::join::refuse_waiting_requests;
 use super::member::{ClassicMember, Member};
 use super::state::State;
 use super::{CONSUMER, ClassicGroup};
@@ -16,11 +16,11 @@ impl ClassicGroup {
     /// Returns the members, so that the caller can upgrade this group to a consumer group.
     /// Waiting `JoinGroup` and `SyncGroup` requests fail with `RebalanceInProgress`, so that their clients join the new group.
     pub fn into_members(mut self, fx: &mut Effects) -> Vec<ClassicMember> {
-        self.reject_static_rejoins(fx);
+        self.refuse_static_rejoins(fx);
         let members = self.members.iter();
         members
             .map(|member| {
-                reject_waiting_requests(member, &GroupError::RebalanceInProgress, fx);
+                refuse_waiting_requests(member, &GroupError::RebalanceInProgress, fx);
                 member.details.clone()
             })
             .collect()

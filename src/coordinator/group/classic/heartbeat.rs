@@ -9,15 +9,12 @@ use crate::group::request::{AskId, Heartbeat, Identity, Response};
 impl ClassicGroup {
     /// Answers a `Heartbeat` request.
     pub fn heartbeat(&mut self, cx: &Cx<'_>, ask: AskId, heartbeat: &Heartbeat, fx: &mut Effects) {
-        let outcome = self.check_heartbeat_and_refresh_session(cx, &heartbeat.by);
+        let outcome = self.handle_heartbeat(cx, &heartbeat.by);
         fx.answer(ask, Response::Heartbeat(outcome));
     }
 
-    fn check_heartbeat_and_refresh_session(
-        &mut self,
-        cx: &Cx<'_>,
-        by: &Identity,
-    ) -> Result<(), GroupError> {
+    /// Checks the member's identity and generation, and restarts its session timeout if they are valid.
+    fn handle_heartbeat(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
         self.members
             .check_identity(&by.member, by.instance.as_ref())?;
         if by.generation != self.generation {

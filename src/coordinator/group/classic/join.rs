@@ -44,7 +44,7 @@ impl ClassicGroup {
     /// batch.
     ///
     /// - In `PreparingRebalance`, only the first `group.max.size` members to join are accepted, so an oversized group shrinks.
-    /// - In other states, `group.max.size` rejects only new members. Unlike in Kafka, a restarted static member does not count as new.
+    /// - In other states, `group.max.size` refuses only new members. Unlike in Kafka, a restarted static member does not count as new.
     pub(super) fn check_size_limits(&self, cx: &Cx<'_>, join: &Join) -> Result<(), GroupError> {
         let own = match &join.instance {
             Some(instance) if join.member.is_empty() => self.members.id_of_instance(instance),
@@ -172,7 +172,7 @@ impl ClassicGroup {
         self.members.update_details(known);
         self.defer_join_response(&join.member, ask, fx);
         let (id, said) = (&join.member, Said(join.reason.as_deref()));
-        self.start_or_advance_rebalance(cx, format_args!("{id} rejoins{said}"), fx);
+        self.on_membership_change(cx, format_args!("{id} rejoins{said}"), fx);
         Ok(())
     }
 
@@ -197,11 +197,11 @@ impl ClassicGroup {
         let end = cx.now.saturating_add(NEW_MEMBER_JOIN_TIMEOUT);
         self.timers.set(Timer::Session(id.clone()), end);
         let said = Said(join.reason.as_deref());
-        self.start_or_advance_rebalance(cx, format_args!("{id} joins{said}"), fx);
+        self.on_membership_change(cx, format_args!("{id} joins{said}"), fx);
         Ok(())
     }
 
-    /// Holds the member's `JoinGroup` request until the next generation starts. An earlier waiting request of the member is rejected,
+    /// Holds the member's `JoinGroup` request until the next generation starts. An earlier waiting request of the member is refused,
     /// because the client has evidently abandoned that request.
     pub(super) fn defer_join_response(&mut self, id: &MemberId, ask: AskId, fx: &mut Effects) {
         if let Some(before) = self.members.set_waiting_join(id, ask) {
@@ -236,17 +236,17 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes a member and rejects its waiting requests. `id` may also be a member id that was issued but has not yet joined.
+    /// Removes a member and refuses its waiting requests. `id` may also be a member id that was issued but has not yet joined.
     pub(super) fn remove_member(&mut self, id: &MemberId, fx: &mut Effects) {
         self.timers.cancel(&Timer::Session(id.clone()));
         if let Some(member) = self.members.remove(id) {
-            reject_waiting_requests(&member, &GroupError::UnknownMemberId, fx);
+            refuse_waiting_requests(&member, &GroupError::UnknownMemberId, fx);
         }
     }
 }
 
 /// Answers the member's waiting `JoinGroup` and `SyncGroup` requests with `error`.
-pub(super) fn reject_waiting_requests(member: &Member, error: &GroupError, fx: &mut Effects) {
+pub(super) fn refuse_waiting_requests(member: &Member, error: &GroupError, fx: &mut Effects) {
     if let Some(ask) = member.joining {
         fx.answer(ask, Response::Join(Err(error.clone())));
     }

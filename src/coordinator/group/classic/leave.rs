@@ -17,7 +17,7 @@ impl ClassicGroup {
         let answers = answers.into_iter().map(|answer| answer.map(|_| ()));
         fx.answer(ask, Response::Leave(Ok(answers.collect())));
         if have_members_left && !self.is_empty() {
-            self.start_or_advance_rebalance(cx, format_args!("members left"), fx);
+            self.on_membership_change(cx, format_args!("members left"), fx);
         } else if have_pending_left {
             self.complete_join_if_all_joined(cx, fx);
         }

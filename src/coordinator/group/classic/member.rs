@@ -60,15 +60,16 @@ impl ClassicMember {
     /// The member's approximate size in memory.
     pub(super) fn memory_bytes(&self) -> usize {
         let protocols = self.protocols.iter().map(Protocol::bytes).sum::<usize>();
-        self.size_of_ids_and_client_info() + protocols + self.assignment.len()
+        self.identity_bytes() + protocols + self.assignment.len()
     }
 
     /// Estimates the member's size in the group's record, without its assignment. Assumes that the member's largest protocol is chosen.
     pub(super) fn record_bytes_without_assignment(&self) -> usize {
-        self.size_of_ids_and_client_info() + Protocol::size_of_largest(&self.protocols)
+        self.identity_bytes() + Protocol::size_of_largest(&self.protocols)
     }
 
-    fn size_of_ids_and_client_info(&self) -> usize {
+    /// The size of the member's ids and of the information about its client.
+    fn identity_bytes(&self) -> usize {
         let instance = self.instance.as_ref().map_or(0, |it| it.as_str().len());
         self.member.as_str().len() + instance + self.client.bytes()
     }

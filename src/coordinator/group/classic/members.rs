@@ -172,7 +172,7 @@ impl Members {
     }
 
     /// Ensures that the leader is a member that has rejoined, preferring the current leader. Returns `false` if no member has rejoined.
-    pub(super) fn elect_leader_among_rejoined_members(&mut self) -> bool {
+    pub(super) fn elect_leader(&mut self) -> bool {
         let has_joined = |member: &Member| member.joining.is_some();
         if self.leader().is_some_and(has_joined) {
             return true;

@@ -33,9 +33,9 @@ impl ClassicGroup {
         fx.note(format_args!(
             "rebalance after generation {generation}: {why}"
         ));
-        self.reject_static_rejoins(fx);
+        self.refuse_static_rejoins(fx);
         if self.state == State::Completing {
-            self.reject_waiting_syncs(cx, fx);
+            self.refuse_waiting_syncs(cx, fx);
         }
         self.members.stop_expecting_syncs();
         self.timers.cancel(&Timer::Sync);
@@ -53,7 +53,7 @@ impl ClassicGroup {
     }
 
     /// Starts a rebalance after a membership change. If the group is already preparing one, checks instead whether all members have joined.
-    pub(super) fn start_or_advance_rebalance(
+    pub(super) fn on_membership_change(
         &mut self,
         cx: &Cx<'_>,
         why: fmt::Arguments<'_>,
@@ -67,13 +67,13 @@ impl ClassicGroup {
 
     /// Removes every member, and leaves the group empty at once.
     pub(in crate::group) fn remove_all_members(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
-        self.reject_static_rejoins(fx);
+        self.refuse_static_rejoins(fx);
         for id in self.members.ids_matching(|_| true) {
             self.remove_member(&id, fx);
         }
         self.members.stop_expecting_syncs();
         self.timers.cancel(&Timer::Sync);
-        self.complete_or_extend_join_phase(cx, fx);
+        self.try_complete_join_phase(cx, fx);
     }
 
     /// Starts the next generation early if all members have rejoined. Does nothing during the initial rebalance delay, because more
@@ -81,7 +81,7 @@ impl ClassicGroup {
     pub(super) fn complete_join_if_all_joined(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let is_rebalance = self.state == State::Preparing(JoinPhase::Again);
         if is_rebalance && self.members.have_all_joined() {
-            self.complete_or_extend_join_phase(cx, fx);
+            self.try_complete_join_phase(cx, fx);
         }
     }
 
@@ -97,17 +97,17 @@ impl ClassicGroup {
             State::Preparing(JoinPhase::Initial(initial)) => {
                 match initial.extension_if_member_joined(delay) {
                     Some(longer) => self.start_initial_delay(cx, longer),
-                    None => self.complete_or_extend_join_phase(cx, fx),
+                    None => self.try_complete_join_phase(cx, fx),
                 }
             }
-            State::Preparing(JoinPhase::Again) => self.complete_or_extend_join_phase(cx, fx),
+            State::Preparing(JoinPhase::Again) => self.try_complete_join_phase(cx, fx),
             State::Empty | State::Completing | State::Stable => {}
         }
     }
 
     /// Removes the dynamic members that have not rejoined, and starts the next generation. Static members stay, so that their partitions
     /// do not move while they restart. If members remain but none has rejoined, the group keeps waiting instead.
-    fn complete_or_extend_join_phase(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    fn try_complete_join_phase(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.timers.cancel(&Timer::Join);
         let is_late =
             |member: &super::Member| member.joining.is_none() && member.details.instance.is_none();
@@ -115,7 +115,7 @@ impl ClassicGroup {
             self.remove_member(&id, fx);
             fx.note(format_args!("member {id} was removed: it did not rejoin within the rebalance timeout (max.poll.interval.ms)"));
         }
-        if !self.members.elect_leader_among_rejoined_members() && !self.members.is_empty() {
+        if !self.members.elect_leader() && !self.members.is_empty() {
             let wait = self
                 .members
                 .longest_rebalance_timeout()
@@ -135,11 +135,12 @@ impl ClassicGroup {
         } else {
             self.enter_state(cx, State::Completing);
             self.write_record_without_assignments(fx);
-            self.answer_joins_and_start_sync_phase(cx, fx);
+            self.start_sync_phase(cx, fx);
         }
     }
 
-    fn answer_joins_and_start_sync_phase(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    /// Answers the waiting `JoinGroup` requests, and starts to wait for `SyncGroup`.
+    fn start_sync_phase(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.members.reset_for_new_generation();
         let mut ids = self.members.ids_matching(|_| true);
         // Answer the leader first, because all other members wait for its assignment.
@@ -157,10 +158,10 @@ impl ClassicGroup {
         self.timers.set(Timer::Sync, end);
     }
 
-    /// Rejects the waiting `SyncGroup` requests, and restarts their members' session timeouts.
+    /// Refuses the waiting `SyncGroup` requests, and restarts their members' session timeouts.
     ///
     /// This deliberately does not clear the members' assignments: cooperative members keep consuming their partitions during a rebalance.
-    fn reject_waiting_syncs(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    fn refuse_waiting_syncs(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         for (id, ask) in self.members.take_waiting_syncs() {
             fx.answer(ask, Response::Sync(Err(GroupError::RebalanceInProgress)));
             self.refresh_session(cx, &id);
@@ -188,7 +189,7 @@ impl ClassicGroup {
         } else if self.members.get(id).is_some_and(super::Member::can_expire) {
             self.remove_member(id, fx);
             fx.note(format_args!("member {id} was removed: its session timed out without a heartbeat (session.timeout.ms)"));
-            self.start_or_advance_rebalance(cx, format_args!("a member timed out"), fx);
+            self.on_membership_change(cx, format_args!("a member timed out"), fx);
         }
     }
 }

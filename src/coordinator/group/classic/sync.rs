@@ -31,7 +31,7 @@ impl ClassicGroup {
             fx.answer(before, Response::Sync(Err(GroupError::RebalanceInProgress)));
         }
         if self.members.is_leader(id) {
-            self.store_and_send_assignment(cx, &sync.assignments, fx);
+            self.complete_sync_phase(cx, &sync.assignments, fx);
         }
     }
 
@@ -68,7 +68,7 @@ impl ClassicGroup {
 
     /// Stores the leader's assignment and answers the waiting members. A member that the leader has omitted gets an empty assignment,
     /// and entries for unknown members are ignored.
-    fn store_and_send_assignment(
+    fn complete_sync_phase(
         &mut self,
         cx: &Cx<'_>,
         assignments: &[(MemberId, Bytes)],

@@ -59,7 +59,7 @@ impl AssignorInput<'_> {
     }
 
     /// Returns the partitions that each member may keep from its previous target assignment. Also returns all other partitions, sorted.
-    fn retained_and_unassigned_partitions(&self) -> (Assignment, Vec<(TopicId, PartitionIndex)>) {
+    fn split_retained_partitions(&self) -> (Assignment, Vec<(TopicId, PartitionIndex)>) {
         let counts = self.partition_counts.iter();
         let mut are_free: BTreeMap<TopicId, Vec<bool>> = counts
             .map(|(topic, count)| (*topic, vec![true; *count]))

@@ -88,25 +88,32 @@ impl ConsumerGroup {
             &join.member
         };
         let old = self.find_member_with_instance_id(join)?;
-        if self.facts.member(old.as_ref().unwrap_or(id)).is_none() {
+        if self
+            .durable_state
+            .member(old.as_ref().unwrap_or(id))
+            .is_none()
+        {
             self.check_room_for_member(cx)?;
         }
-        let protocol = self.first_protocol_if_compatible(join)?;
+        let protocol = self.check_first_protocol(join)?;
         if join.member.is_empty() && join.instance.is_none() && join.must_know_id {
             return Err(GroupError::MemberIdRequired);
         }
-        let said = embedded::decode_subscription(&protocol.metadata, cx.image);
-        let said = said.map_err(|_| GroupError::InconsistentGroupProtocol)?;
-        let before = self.facts.member(old.as_ref().unwrap_or(id)).cloned();
-        // An unknown member that reports owned partitions was fenced and has not noticed. Reject the join, so that the client drops those
+        let subscription = embedded::decode_subscription(&protocol.metadata, cx.image);
+        let subscription = subscription.map_err(|_| GroupError::InconsistentGroupProtocol)?;
+        let before = self
+            .durable_state
+            .member(old.as_ref().unwrap_or(id))
+            .cloned();
+        // An unknown member that reports owned partitions was fenced and has not noticed. Refuse the join, so that the client drops those
         // partitions. (Kafka admits the member, which then consumes other members' partitions until its `SyncGroup`.)
         //
         // The client rejoins with an empty member id. Accept that join even if it reports old partitions, as some static members do.
-        if before.is_none() && said.claims_any && !join.member.is_empty() {
+        if before.is_none() && subscription.claims_any && !join.member.is_empty() {
             return Err(GroupError::UnknownMemberId);
         }
         // All checks have passed, so the state may change from here on.
-        let wanted = member_from_join_request(before.as_ref(), join, &said);
+        let wanted = member_from_join_request(before.as_ref(), join, &subscription);
         if let Some(old) = old.filter(|old| old != id) {
             self.replace_static_member(&old, id, fx);
         }
@@ -116,13 +123,13 @@ impl ConsumerGroup {
             self.bump_epoch_if_needed(cx, must_bump_epoch, fx);
             self.update_target_assignment(cx, fx);
         }
-        self.reconcile_member(cx, id, Some(&said.owned), fx);
+        self.reconcile_member(cx, id, Some(&subscription.owned), fx);
         self.restart_session_timer(cx, id);
         self.timers.cancel(&(id.clone(), Timer::Join));
         let sync_by = cx.now.saturating_add(join.rebalance_timeout);
         self.timers.set((id.clone(), Timer::Sync), sync_by);
         Ok(Joined {
-            generation: self.facts.current_assignment(id).epoch,
+            generation: self.durable_state.current_assignment(id).epoch,
             protocol_type: CONSUMER.into(),
             protocol: protocol.name.clone(),
             leader: MemberId::from(""),
@@ -139,7 +146,7 @@ impl ConsumerGroup {
             return Ok(None);
         };
         if join.member.is_empty() {
-            return Ok(self.facts.member_id_of_instance(instance).cloned());
+            return Ok(self.durable_state.member_id_of_instance(instance).cloned());
         }
         self.check_member_has_instance_id(instance, &join.member)?;
         Ok(Some(join.member.clone()))
@@ -147,10 +154,10 @@ impl ConsumerGroup {
 
     /// Returns the joining member's first protocol. Fails unless the member is a consumer and offers a protocol that all classic
     /// members support.
-    fn first_protocol_if_compatible<'a>(&self, join: &'a Join) -> Result<&'a Protocol, GroupError> {
+    fn check_first_protocol<'a>(&self, join: &'a Join) -> Result<&'a Protocol, GroupError> {
         let mut own = join.protocols.iter();
         let has_common = own.any(|protocol| {
-            self.facts
+            self.durable_state
                 .indexed_members()
                 .all_classic_members_support(protocol)
         });
@@ -162,7 +169,7 @@ impl ConsumerGroup {
 
     fn handle_classic_sync(&mut self, cx: &Cx<'_>, sync: &Sync) -> Result<Synced, GroupError> {
         let (member, classic) = self.find_classic_member(&sync.by)?;
-        let current = self.facts.current_assignment(&sync.by.member);
+        let current = self.durable_state.current_assignment(&sync.by.member);
         if current.epoch != sync.by.generation {
             return Err(GroupError::IllegalGeneration);
         }
@@ -173,7 +180,7 @@ impl ConsumerGroup {
         if is_other(&sync.protocol_type, CONSUMER) || is_other(&sync.protocol, &protocol.name) {
             return Err(GroupError::InconsistentGroupProtocol);
         }
-        let is_behind = self.facts.epoch() > current.epoch;
+        let is_behind = self.durable_state.epoch() > current.epoch;
         let join_by = cx.now.saturating_add(member.rebalance_timeout);
         let synced = Synced {
             protocol_type: CONSUMER.into(),
@@ -187,7 +194,7 @@ impl ConsumerGroup {
         // A member whose epoch is behind the group epoch must rejoin. The exception is a member with partitions to revoke: it first
         // needs the `SyncGroup` response, to learn which partitions to give up.
         if is_behind && MemberState::of(current) != MemberState::UnrevokedPartitions {
-            self.set_rejoin_deadline_if_unset(&sync.by.member, join_by);
+            self.ensure_rejoin_deadline(&sync.by.member, join_by);
             return Err(GroupError::RebalanceInProgress);
         }
         self.timers.cancel(&(sync.by.member.clone(), Timer::Sync));
@@ -198,11 +205,11 @@ impl ConsumerGroup {
     fn handle_classic_heartbeat(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
         let (member, _) = self.find_classic_member(by)?;
         let join_by = cx.now.saturating_add(member.rebalance_timeout);
-        let current = self.facts.current_assignment(&by.member);
+        let current = self.durable_state.current_assignment(&by.member);
         if current.epoch != by.generation {
             return Err(GroupError::IllegalGeneration);
         }
-        let must_join = current.epoch < self.facts.epoch()
+        let must_join = current.epoch < self.durable_state.epoch()
             || match MemberState::of(current) {
                 MemberState::UnrevokedPartitions => true,
                 MemberState::UnreleasedPartitions => {
@@ -212,7 +219,7 @@ impl ConsumerGroup {
             };
         self.restart_session_timer(cx, &by.member);
         if must_join {
-            self.set_rejoin_deadline_if_unset(&by.member, join_by);
+            self.ensure_rejoin_deadline(&by.member, join_by);
             return Err(GroupError::RebalanceInProgress);
         }
         Ok(())
@@ -220,17 +227,21 @@ impl ConsumerGroup {
 
     /// Whether each partition in the target assignment of member `id` is either unowned or already owned by that member.
     fn are_target_partitions_released(&self, id: &MemberId) -> bool {
-        let mut target = self.facts.target_assignment(id).into_iter().flatten();
+        let mut target = self
+            .durable_state
+            .target_assignment(id)
+            .into_iter()
+            .flatten();
         target.all(|(topic, indexes)| {
             indexes.iter().all(|index| {
-                let owner = self.facts.partition_owner(*topic, *index);
+                let owner = self.durable_state.partition_owner(*topic, *index);
                 owner.is_none_or(|owner| owner == id)
             })
         })
     }
 
     /// Sets the member's deadline for rejoining. An existing deadline is not extended.
-    fn set_rejoin_deadline_if_unset(&mut self, id: &MemberId, at: MonoMillis) {
+    fn ensure_rejoin_deadline(&mut self, id: &MemberId, at: MonoMillis) {
         let key = (id.clone(), Timer::Join);
         if self.timers.get(&key).is_none() {
             self.timers.set(key, at);
@@ -244,7 +255,7 @@ impl ConsumerGroup {
         if let Some(instance) = &by.instance {
             self.check_member_has_instance_id(instance, &by.member)?;
         }
-        let member = self.facts.member(&by.member);
+        let member = self.durable_state.member(&by.member);
         member
             .and_then(|member| Some((member, member.classic.as_ref()?)))
             .ok_or(GroupError::UnknownMemberId)
@@ -254,7 +265,7 @@ impl ConsumerGroup {
     fn find_leaving_member(&self, leaving: &Leaving) -> Result<MemberId, GroupError> {
         let id = match &leaving.instance {
             Some(instance) if leaving.member.is_empty() => {
-                self.facts.member_id_of_instance(instance).cloned()
+                self.durable_state.member_id_of_instance(instance).cloned()
             }
             Some(instance) => {
                 self.check_member_has_instance_id(instance, &leaving.member)?;
@@ -262,7 +273,7 @@ impl ConsumerGroup {
             }
             None => Some(leaving.member.clone()),
         };
-        id.filter(|id| self.facts.member(id).is_some())
+        id.filter(|id| self.durable_state.member(id).is_some())
             .ok_or(GroupError::UnknownMemberId)
     }
 }
@@ -272,13 +283,13 @@ impl ConsumerGroup {
 fn member_from_join_request(
     known: Option<&Member>,
     join: &Join,
-    said: &DecodedSubscription,
+    subscription: &DecodedSubscription,
 ) -> Member {
     Member {
         instance: join.instance.clone(),
-        rack: said.rack.clone(),
+        rack: subscription.rack.clone(),
         client: join.client.clone(),
-        topics: Arc::new(said.topics.clone()),
+        topics: Arc::new(subscription.topics.clone()),
         topics_regex: None,
         rebalance_timeout: join.rebalance_timeout,
         assignor: known.and_then(|known| known.assignor.clone()),

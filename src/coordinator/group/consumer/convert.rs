@@ -26,12 +26,12 @@ use crate::group::record::{
 use crate::group::request::{ConsumerHeartbeat, Partitions};
 
 /// Checks that a classic group can be upgraded, and that the sender of `heartbeat` can then join it. Both are checked in advance, so
-/// that a rejected heartbeat changes nothing. For a group without members, only the heartbeat is checked.
+/// that a refused heartbeat changes nothing. For a group without members, only the heartbeat is checked.
 ///
 /// # Errors
 /// - [`GroupError::NotUpgradable`] if the settings or the members prevent an upgrade.
 /// - [`GroupError::NotAvailable`] if the group has not chosen a protocol yet, so that its subscriptions are unknown.
-/// - [`GroupError::GroupMaxSizeReached`] or [`GroupError::InvalidRegularExpression`] if the consumer group would reject the member.
+/// - [`GroupError::GroupMaxSizeReached`] or [`GroupError::InvalidRegularExpression`] if the consumer group would refuse the member.
 pub fn check_upgrade(
     classic: &ClassicValue,
     heartbeat: &ConsumerHeartbeat,
@@ -96,7 +96,7 @@ impl ConsumerGroup {
         let mut group = Self::new(id);
         let epoch = classic.generation().max(1);
         let protocol = classic.protocol().cloned().unwrap_or_default();
-        group.apply_and_write_record(Fact::Classic(None), fx);
+        group.write_fact(Fact::Classic(None), fx);
         let members = classic.into_members(fx);
         let said = members.iter().map(|member| {
             let said = embedded::decode_subscription(&member.metadata(&protocol), cx.image);
@@ -106,7 +106,7 @@ impl ConsumerGroup {
         let shares = owned_partitions_by_member(&members, &said, cx.image);
         for (member, said) in members.iter().zip(said) {
             let wanted = Some(to_consumer_member(member, said));
-            group.apply_and_write_record(Fact::ConsumerMember(member.member.clone(), wanted), fx);
+            group.write_fact(Fact::ConsumerMember(member.member.clone(), wanted), fx);
         }
         // The classic leader's assignment may be based on outdated topic metadata. Store 0 instead of the real metadata hash, so that
         // the group sees a metadata change and computes a new assignment even if no subscription changes.
@@ -114,20 +114,20 @@ impl ConsumerGroup {
             epoch,
             metadata_hash: 0,
         };
-        group.apply_and_write_record(Fact::ConsumerEpoch(Some(value)), fx);
+        group.write_fact(Fact::ConsumerEpoch(Some(value)), fx);
         for (member, share) in members.iter().zip(shares) {
-            group.write_target_and_current_assignment(&member.member, epoch, share, fx);
+            group.write_initial_assignment(&member.member, epoch, share, fx);
             group.restart_session_timer(cx, &member.member);
         }
         // The target assignment was copied from the classic group, so it has no computation time (`at`). The next target assignment can
         // therefore be computed at once, without waiting for the assignment interval.
         let value = ConsumerTargetEpochValue { epoch, at: None };
-        group.apply_and_write_record(Fact::ConsumerTargetEpoch(Some(value)), fx);
+        group.write_fact(Fact::ConsumerTargetEpoch(Some(value)), fx);
         group
     }
 
     /// Writes the partitions in `share` as both the target assignment and the current assignment of member `id`.
-    fn write_target_and_current_assignment(
+    fn write_initial_assignment(
         &mut self,
         id: &MemberId,
         epoch: i32,
@@ -146,8 +146,8 @@ impl ConsumerGroup {
             assigned: share.clone(),
             revoking: Partitions::new(),
         };
-        self.apply_and_write_record(Fact::ConsumerTarget(id.clone(), Some(share)), fx);
-        self.apply_and_write_record(Fact::ConsumerCurrent(id.clone(), Some(current)), fx);
+        self.write_fact(Fact::ConsumerTarget(id.clone(), Some(share)), fx);
+        self.write_fact(Fact::ConsumerCurrent(id.clone(), Some(current)), fx);
     }
 
     /// Whether the group should be downgraded to a classic group: it has members, all of them use the classic protocol, and the
@@ -157,17 +157,21 @@ impl ConsumerGroup {
             settings.consumer.migration,
             MigrationPolicy::Bidirectional | MigrationPolicy::Downgrade
         );
-        let members = self.facts.members();
+        let members = self.durable_state.members();
         is_allowed
             && !members.is_empty()
             && members.len() <= settings.size_max
-            && self.facts.indexed_members().are_all_classic()
-            && self.facts.indexed_members().classic_metadata_bytes() <= settings.event_bytes_max
+            && self.durable_state.indexed_members().are_all_classic()
+            && self
+                .durable_state
+                .indexed_members()
+                .classic_metadata_bytes()
+                <= settings.event_bytes_max
     }
 
     /// Downgrades the group to a classic group, and starts a rebalance.
     pub fn into_classic(self, cx: &Cx<'_>, fx: &mut Effects) -> ClassicGroup {
-        let members = self.facts.members().iter();
+        let members = self.durable_state.members().iter();
         let members = members.filter_map(|(id, member)| {
             let classic = member.classic.as_ref()?;
             Some(ClassicMember {
@@ -182,14 +186,14 @@ impl ConsumerGroup {
             })
         });
         let members: Vec<ClassicMember> = members.collect();
-        for fact in self.facts.tombstones() {
+        for fact in self.durable_state.tombstones() {
             let group = self.id.clone();
             fx.write(Record { group, fact });
         }
-        let epoch = self.facts.epoch();
+        let epoch = self.durable_state.epoch();
         let has = |id: &_, subscription: &Bytes| {
             embedded::encode_assignment(
-                &self.facts.current_assignment(id).assigned,
+                &self.durable_state.current_assignment(id).assigned,
                 subscription,
                 cx.image,
             )

@@ -11,11 +11,11 @@ use crate::group::request::{ConsumerDescribed, ConsumerDescribedMember, Listed};
 impl ConsumerGroup {
     /// Describes the group and its members for `ConsumerGroupDescribe`.
     pub fn describe(&self, settings: &GroupConfig) -> ConsumerDescribed {
-        let members = self.facts.members().iter();
+        let members = self.durable_state.members().iter();
         ConsumerDescribed {
             state: self.state_name(),
-            epoch: self.facts.epoch(),
-            assignment_epoch: self.facts.target_epoch(),
+            epoch: self.durable_state.epoch(),
+            assignment_epoch: self.durable_state.target_epoch(),
             assignor: self.preferred_assignor(&settings.consumer).name().into(),
             members: members
                 .map(|(id, member)| self.describe_member(id, member))
@@ -35,16 +35,19 @@ impl ConsumerGroup {
 
     /// The number of members, and the group epoch.
     pub fn size_and_epoch(&self) -> (usize, i32) {
-        (self.facts.members().len(), self.facts.epoch())
+        (
+            self.durable_state.members().len(),
+            self.durable_state.epoch(),
+        )
     }
 
     fn state_name(&self) -> &'static str {
-        let target_epoch = self.facts.target_epoch();
+        let target_epoch = self.durable_state.target_epoch();
         if self.is_empty() {
             "Empty"
-        } else if self.facts.epoch() > target_epoch {
+        } else if self.durable_state.epoch() > target_epoch {
             "Assigning"
-        } else if self.facts.are_all_reconciled() {
+        } else if self.durable_state.are_all_reconciled() {
             "Stable"
         } else {
             "Reconciling"
@@ -52,7 +55,7 @@ impl ConsumerGroup {
     }
 
     fn describe_member(&self, id: &MemberId, member: &Member) -> ConsumerDescribedMember {
-        let current = self.facts.current_assignment(id);
+        let current = self.durable_state.current_assignment(id);
         // Report the partitions that are being revoked as assigned, because the member owns them until it confirms the revocation.
         let mut assigned = current.assigned.clone();
         for (topic, indexes) in &current.revoking {
@@ -68,7 +71,7 @@ impl ConsumerGroup {
             topics_regex: member.topics_regex.clone(),
             assigned,
             target: self
-                .facts
+                .durable_state
                 .target_assignment(id)
                 .cloned()
                 .unwrap_or_default(),

@@ -49,7 +49,7 @@ pub(super) fn decode_subscription(
     Ok(DecodedSubscription {
         claims_any,
         topics: said.topics.iter().map(|name| Arc::from(&**name)).collect(),
-        owned: existing_partitions_by_topic_id(
+        owned: existing_partitions(
             owned.map(|of| (&*of.topic, of.partitions.as_slice())),
             image,
         ),
@@ -71,7 +71,7 @@ pub(super) fn decode_assignment(
     let said: ConsumerProtocolAssignment<'_> = versioned::decode_known_part(bytes)?;
     let partitions = said.assigned_partitions.iter();
     Ok(DecodedAssignment {
-        partitions: existing_partitions_by_topic_id(
+        partitions: existing_partitions(
             partitions.map(|of| (&*of.topic, of.partitions.as_slice())),
             image,
         ),
@@ -103,7 +103,8 @@ pub(super) fn encode_assignment(
     versioned::encode(&assignment, version.clamp(versions.min, versions.max)).unwrap_or_default()
 }
 
-fn existing_partitions_by_topic_id<'a>(
+/// The listed partitions that exist, by topic id.
+fn existing_partitions<'a>(
     topics: impl Iterator<Item = (&'a str, &'a [i32])>,
     image: &MetadataImage,
 ) -> Partitions {

@@ -21,7 +21,9 @@ impl ConsumerGroup {
         let member = &heartbeat.member;
         match &heartbeat.instance {
             Some(instance) => self.check_member_has_instance_id(instance, member)?,
-            None if self.facts.member(member).is_none() => return Err(GroupError::UnknownMemberId),
+            None if self.durable_state.member(member).is_none() => {
+                return Err(GroupError::UnknownMemberId);
+            }
             None => {}
         }
         if heartbeat.epoch == STATIC_LEAVE_EPOCH {
@@ -44,7 +46,7 @@ impl ConsumerGroup {
         instance: &InstanceId,
         member: &MemberId,
     ) -> Result<(), GroupError> {
-        match self.facts.member_id_of_instance(instance) {
+        match self.durable_state.member_id_of_instance(instance) {
             None => Err(GroupError::UnknownMemberId),
             Some(known) if known != member => Err(GroupError::FencedInstanceId),
             Some(_) => Ok(()),
@@ -57,23 +59,25 @@ impl ConsumerGroup {
         let current = ConsumerCurrentValue {
             epoch: STATIC_LEAVE_EPOCH,
             revoking: Partitions::new(),
-            ..self.facts.current_assignment(id).clone()
+            ..self.durable_state.current_assignment(id).clone()
         };
         let current = current.forgetting_what_is_gone();
-        self.apply_and_write_record(Fact::ConsumerCurrent(id.clone(), Some(current)), fx);
+        self.write_fact(Fact::ConsumerCurrent(id.clone(), Some(current)), fx);
         self.timers.cancel(&(id.clone(), Timer::Rebalance));
     }
 
     /// Removes the member with the lowest id. While the cluster is a standby, the coordinator calls this repeatedly to empty the group.
     pub(in crate::group) fn remove_first_member(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
-        let first = self.facts.members().keys().next().cloned();
+        let first = self.durable_state.members().keys().next().cloned();
         self.remove_members(cx, first.as_slice(), fx);
     }
 
     /// Removes the members in `ids`. Bumps the group epoch, unless the group is about to be downgraded to a classic group.
     /// The new target assignment is computed later, when a remaining member heartbeats or rejoins.
     pub(super) fn remove_members(&mut self, cx: &Cx<'_>, ids: &[MemberId], fx: &mut Effects) {
-        let ids = ids.iter().filter(|id| self.facts.member(id).is_some());
+        let ids = ids
+            .iter()
+            .filter(|id| self.durable_state.member(id).is_some());
         let ids: Vec<MemberId> = ids.cloned().collect();
         if ids.is_empty() {
             return;
@@ -93,14 +97,14 @@ impl ConsumerGroup {
 
     /// Writes the tombstones for a member, and for its pattern if no other member uses that pattern.
     pub(super) fn write_member_tombstones(&mut self, id: &MemberId, fx: &mut Effects) {
-        let pattern = self.facts.member(id);
+        let pattern = self.durable_state.member(id);
         let pattern = pattern.and_then(|member| member.topics_regex.clone());
         for fact in [
             Fact::ConsumerCurrent(id.clone(), None),
             Fact::ConsumerTarget(id.clone(), None),
             Fact::ConsumerMember(id.clone(), None),
         ] {
-            self.apply_and_write_record(fact, fx);
+            self.write_fact(fact, fx);
         }
         if let Some(pattern) = pattern {
             self.drop_pattern_if_unused(&pattern, fx);

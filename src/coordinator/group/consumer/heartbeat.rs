@@ -1,6 +1,6 @@
 //! Handles `ConsumerGroupHeartbeat`, in which a member reports its subscription and its partitions, and receives its assignment.
 //!
-//! - A rejected heartbeat changes nothing, because all checks run before the first write.
+//! - A refused heartbeat changes nothing, because all checks run before the first write.
 //! - The response contains the assignment only if it has changed or the member may not know it.
 
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use ottla_config::group::GroupConfig;
 use ottla_config::pattern::Pattern;
 
 use super::members::Member;
-use super::place::SenderMembership;
+use super::membership::SenderMembership;
 use super::reconcile::{ReconciliationInput, is_reconciled, next_assignment};
 use super::subscription::UnresolvedPattern;
 use super::{ConsumerGroup, JOIN_EPOCH, LEAVE_EPOCH, STATIC_LEAVE_EPOCH, Timer};
@@ -95,22 +95,23 @@ impl ConsumerGroup {
         fx: &mut Effects,
     ) -> Result<ConsumerHeard, GroupError> {
         let id = &heartbeat.member;
-        let place = self.check_sender_membership(heartbeat)?;
-        let known = self.facts.member(id);
-        let is_news = !matches!(place, SenderMembership::Known)
+        let membership = self.check_sender_membership(heartbeat)?;
+        let known = self.durable_state.member(id);
+        let is_news = !matches!(membership, SenderMembership::Known)
             || known.is_none_or(|known| is_member_metadata_changed(known, heartbeat));
-        let must_bump_epoch = is_news && self.apply_member_changes(cx, heartbeat, &place, fx)?;
+        let must_bump_epoch =
+            is_news && self.apply_member_changes(cx, heartbeat, &membership, fx)?;
         let have_patterns_changed = self.refresh_patterns(cx, heartbeat.sight.as_ref(), fx);
         self.bump_epoch_if_needed(cx, must_bump_epoch || have_patterns_changed, fx);
         self.update_target_assignment(cx, fx);
-        let epoch = self.facts.current_assignment(id).epoch;
+        let epoch = self.durable_state.current_assignment(id).epoch;
         let is_new = self.reconcile_member(cx, id, heartbeat.owned.as_ref(), fx);
         self.restart_session_timer(cx, id);
         let tells_all = heartbeat.rebalance_timeout.is_some()
             && (heartbeat.topics.is_some() || heartbeat.topics_regex.is_some())
             && heartbeat.owned.is_some();
         let may_not_know = tells_all || heartbeat.epoch != epoch || heartbeat.epoch == JOIN_EPOCH;
-        let current = self.facts.current_assignment(id);
+        let current = self.durable_state.current_assignment(id);
         Ok(ConsumerHeard {
             member: id.clone(),
             epoch: current.epoch,
@@ -124,29 +125,29 @@ impl ConsumerGroup {
         &mut self,
         cx: &Cx<'_>,
         heartbeat: &ConsumerHeartbeat,
-        place: &SenderMembership,
+        membership: &SenderMembership,
         fx: &mut Effects,
     ) -> Result<bool, GroupError> {
         let id = &heartbeat.member;
-        let known = match place {
+        let known = match membership {
             SenderMembership::New => {
                 self.check_room_for_member(cx)?;
                 None
             }
-            SenderMembership::Known => self.facts.member(id),
-            SenderMembership::Replaces(old) => self.facts.member(old),
+            SenderMembership::Known => self.durable_state.member(id),
+            SenderMembership::Replaces(old) => self.durable_state.member(old),
         };
         let (before, wanted) = (known.cloned(), member_from_heartbeat(known, heartbeat));
         let old_pattern = before
             .as_ref()
             .and_then(|before| before.topics_regex.as_ref());
         let pattern = wanted.topics_regex.as_ref().filter(|text| {
-            old_pattern != Some(text) && !self.facts.resolved_patterns().contains_key(*text)
+            old_pattern != Some(text) && !self.durable_state.resolved_patterns().contains_key(*text)
         });
         let pattern = pattern.map(|text| Pattern::new(text)).transpose()?;
         // All checks have passed, so the state may change from here on.
         let assignor = self.preferred_assignor(&cx.settings.consumer);
-        if let SenderMembership::Replaces(old) = place {
+        if let SenderMembership::Replaces(old) = membership {
             self.replace_static_member(old, id, fx);
         }
         for timer in [Timer::Join, Timer::Sync] {
@@ -163,7 +164,7 @@ impl ConsumerGroup {
 
     /// Checks that the group has room for a new member. Unlike in Kafka, callers skip this check for a returning static member.
     pub(super) fn check_room_for_member(&self, cx: &Cx<'_>) -> Result<(), GroupError> {
-        if self.facts.members().len() >= cx.settings.consumer.size_max {
+        if self.durable_state.members().len() >= cx.settings.consumer.size_max {
             return Err(GroupError::GroupMaxSizeReached);
         }
         Ok(())
@@ -186,8 +187,8 @@ impl ConsumerGroup {
         let have_topics_changed = before.map_or(!wanted.topics.is_empty(), |before| {
             before.topics != wanted.topics
         });
-        if self.facts.member(id) != Some(&wanted) {
-            self.apply_and_write_record(
+        if self.durable_state.member(id) != Some(&wanted) {
+            self.write_fact(
                 Fact::ConsumerMember(id.clone(), Some(wanted.into_record_value())),
                 fx,
             );
@@ -195,7 +196,7 @@ impl ConsumerGroup {
         if has_pattern_changed {
             self.handle_pattern_change(cx, old_pattern, new_pattern.as_ref().zip(pattern), fx);
         }
-        have_topics_changed || has_pattern_changed || self.facts.epoch() == 0
+        have_topics_changed || has_pattern_changed || self.durable_state.epoch() == 0
     }
 
     /// Moves the member's current assignment one step towards its target assignment. Returns whether the assigned partitions changed.
@@ -206,17 +207,17 @@ impl ConsumerGroup {
         owned: Option<&Partitions>,
         fx: &mut Effects,
     ) -> bool {
-        let current = self.facts.current_assignment(id);
-        let Some(member) = self.facts.member(id) else {
+        let current = self.durable_state.current_assignment(id);
+        let Some(member) = self.durable_state.member(id) else {
             return false;
         };
         // Fast path: most heartbeats come from members that are already reconciled.
-        let has_newest_target = self.facts.epoch() <= self.facts.target_epoch();
-        if has_newest_target && is_reconciled(current, self.facts.target_epoch()) {
+        let has_newest_target = self.durable_state.epoch() <= self.durable_state.target_epoch();
+        if has_newest_target && is_reconciled(current, self.durable_state.target_epoch()) {
             return false;
         }
         let nothing = Partitions::new();
-        let target = self.facts.target_assignment(id).unwrap_or(&nothing);
+        let target = self.durable_state.target_assignment(id).unwrap_or(&nothing);
         // Check the subscription only for the topics in the member's current and target assignments. This saves time, because the
         // member may subscribe to many more topics.
         let concerned = current.assigned.keys().chain(target.keys()).copied();
@@ -224,12 +225,12 @@ impl ConsumerGroup {
         let next = next_assignment(
             current,
             &ReconciliationInput {
-                epoch: self.facts.target_epoch(),
+                epoch: self.durable_state.target_epoch(),
                 target,
                 subscribed: &subscribed.collect(),
                 owned,
                 is_free: |topic, index| {
-                    let owner = self.facts.partition_owner(topic, index);
+                    let owner = self.durable_state.partition_owner(topic, index);
                     owner.is_none_or(|owner| owner == id)
                 },
             },
@@ -238,8 +239,8 @@ impl ConsumerGroup {
             return false;
         }
         let is_new = next.assigned != current.assigned;
-        self.apply_and_write_record(Fact::ConsumerCurrent(id.clone(), Some(next)), fx);
-        self.restart_or_cancel_revocation_timer(cx, id);
+        self.write_fact(Fact::ConsumerCurrent(id.clone(), Some(next)), fx);
+        self.update_revocation_timer(cx, id);
         is_new
     }
 }
@@ -263,33 +264,33 @@ fn is_member_metadata_changed(known: &Member, heartbeat: &ConsumerHeartbeat) -> 
 
 /// Builds the member's new metadata. Fields that the heartbeat omits keep their stored values.
 fn member_from_heartbeat(known: Option<&Member>, heartbeat: &ConsumerHeartbeat) -> Member {
-    fn new_value_or_else_stored<T: Clone>(new: Option<&T>, old: Option<&T>) -> Option<T> {
+    fn new_or_stored<T: Clone>(new: Option<&T>, old: Option<&T>) -> Option<T> {
         new.or(old).cloned()
     }
     let topics = heartbeat.topics.clone().map(Arc::new);
-    let regex = new_value_or_else_stored(
+    let regex = new_or_stored(
         heartbeat.topics_regex.as_ref(),
         known.and_then(|known| known.topics_regex.as_ref()),
     );
     Member {
-        instance: new_value_or_else_stored(
+        instance: new_or_stored(
             heartbeat.instance.as_ref(),
             known.and_then(|known| known.instance.as_ref()),
         ),
-        rack: new_value_or_else_stored(
+        rack: new_or_stored(
             heartbeat.rack.as_ref(),
             known.and_then(|known| known.rack.as_ref()),
         ),
         client: heartbeat.client.clone(),
-        topics: new_value_or_else_stored(topics.as_ref(), known.map(|known| &known.topics))
+        topics: new_or_stored(topics.as_ref(), known.map(|known| &known.topics))
             .unwrap_or_default(),
         topics_regex: regex.filter(|regex: &Arc<str>| !regex.is_empty()),
-        rebalance_timeout: new_value_or_else_stored(
+        rebalance_timeout: new_or_stored(
             heartbeat.rebalance_timeout.as_ref(),
             known.map(|known| &known.rebalance_timeout),
         )
         .unwrap_or_default(),
-        assignor: new_value_or_else_stored(
+        assignor: new_or_stored(
             heartbeat.assignor.as_ref(),
             known.and_then(|known| known.assignor.as_ref()),
         ),

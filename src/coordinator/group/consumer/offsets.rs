@@ -101,7 +101,7 @@ impl ConsumerGroup {
 
     /// Compiles the regular expressions that members subscribe to. Expressions that do not compile are left out.
     pub(in crate::group) fn compiled_patterns(&self) -> Vec<Pattern> {
-        let texts = self.facts.indexed_members().patterns();
+        let texts = self.durable_state.indexed_members().patterns();
         texts.filter_map(|text| Pattern::new(text).ok()).collect()
     }
 
@@ -109,7 +109,13 @@ impl ConsumerGroup {
         &self,
         id: &MemberId,
     ) -> Result<(bool, &ConsumerCurrentValue), GroupError> {
-        let member = self.facts.member(id).ok_or(GroupError::UnknownMemberId)?;
-        Ok((member.classic.is_some(), self.facts.current_assignment(id)))
+        let member = self
+            .durable_state
+            .member(id)
+            .ok_or(GroupError::UnknownMemberId)?;
+        Ok((
+            member.classic.is_some(),
+            self.durable_state.current_assignment(id),
+        ))
     }
 }

@@ -65,7 +65,7 @@ pub(super) fn is_reconciled(current: &ConsumerCurrentValue, target_epoch: i32) -
 /// Returns the member's current assignment after one step towards its target. The value is unchanged if no step is possible.
 pub(super) fn next_assignment<F>(
     current: &ConsumerCurrentValue,
-    goal: &ReconciliationInput<'_, F>,
+    input: &ReconciliationInput<'_, F>,
 ) -> ConsumerCurrentValue
 where
     F: Fn(TopicId, PartitionIndex) -> bool,
@@ -73,17 +73,17 @@ where
     // A member that has reached its target keeps its assignment, unless it has unsubscribed from one of the assigned topics. The target
     // may not reflect that yet, because the next target is computed only after the assignment interval.
     let mut topics = current.assigned.keys();
-    if is_reconciled(current, goal.epoch) && topics.all(|topic| goal.subscribed.contains(topic)) {
+    if is_reconciled(current, input.epoch) && topics.all(|topic| input.subscribed.contains(topic)) {
         return current.clone();
     }
     let is_revoking = MemberState::of(current) == MemberState::UnrevokedPartitions;
-    if is_revoking && may_own_any_partition_of(goal.owned, &current.revoking) {
-        return revoke_unsubscribed_partitions(current, goal.subscribed);
+    if is_revoking && may_own_any_partition_of(input.owned, &current.revoking) {
+        return revoke_unsubscribed_partitions(current, input.subscribed);
     }
     let (kept, revoking) = split_partitions_by(&current.assigned, |topic, index| {
-        contains_partition(goal.target, topic, index) && goal.subscribed.contains(&topic)
+        contains_partition(input.target, topic, index) && input.subscribed.contains(&topic)
     });
-    if may_own_any_partition_of(goal.owned, &revoking) {
+    if may_own_any_partition_of(input.owned, &revoking) {
         return ConsumerCurrentValue {
             state: STATE_UNREVOKED_PARTITIONS,
             assigned: kept,
@@ -93,7 +93,7 @@ where
         }
         .forgetting_what_is_gone();
     }
-    advance_to_target_epoch(current, &kept, goal)
+    advance_to_target_epoch(current, &kept, input)
 }
 
 /// Advances the member to the target's epoch and assigns its target partitions. Leaves out partitions that another member still owns, and
@@ -101,28 +101,28 @@ where
 fn advance_to_target_epoch<F>(
     current: &ConsumerCurrentValue,
     kept: &Partitions,
-    goal: &ReconciliationInput<'_, F>,
+    input: &ReconciliationInput<'_, F>,
 ) -> ConsumerCurrentValue
 where
     F: Fn(TopicId, PartitionIndex) -> bool,
 {
-    let mut target = goal.target.clone();
-    target.retain(|topic, _| goal.subscribed.contains(topic));
+    let mut target = input.target.clone();
+    target.retain(|topic, _| input.subscribed.contains(topic));
     let (assigned, unreleased) = split_partitions_by(&target, |topic, index| {
-        contains_partition(kept, topic, index) || (goal.is_free)(topic, index)
+        contains_partition(kept, topic, index) || (input.is_free)(topic, index)
     });
     let assigned_since = assigned.iter().map(|(topic, indexes)| {
         let before = current.assigned_since.get(topic);
         let since = indexes.iter().map(|index| {
             let before = before.and_then(|before| before.get(index)).copied();
             let before = before.filter(|_| contains_partition(kept, *topic, *index));
-            (*index, before.unwrap_or(goal.epoch))
+            (*index, before.unwrap_or(input.epoch))
         });
         (*topic, since.collect())
     });
     ConsumerCurrentValue {
-        epoch: goal.epoch,
-        previous_epoch: if current.epoch == goal.epoch {
+        epoch: input.epoch,
+        previous_epoch: if current.epoch == input.epoch {
             current.previous_epoch
         } else {
             current.epoch

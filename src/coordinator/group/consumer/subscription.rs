@@ -69,7 +69,7 @@ pub(super) struct UnresolvedPattern<'a> {
 impl ConsumerGroup {
     /// The names of all topics that members subscribe to, including topics that do not exist.
     pub fn subscribed_topics(&self) -> BTreeSet<&Arc<str>> {
-        self.facts.subscribed_topics()
+        self.durable_state.subscribed_topics()
     }
 
     /// The ids of the existing topics that the member subscribes to, by name or by pattern.
@@ -79,7 +79,8 @@ impl ConsumerGroup {
         image: &MetadataImage,
     ) -> BTreeSet<TopicId> {
         let pattern = member.topics_regex.as_ref();
-        let resolved = pattern.and_then(|pattern| self.facts.resolved_patterns().get(pattern));
+        let resolved =
+            pattern.and_then(|pattern| self.durable_state.resolved_patterns().get(pattern));
         let names = member.topics.iter();
         let names = names.chain(resolved.into_iter().flat_map(|value| &value.topics));
         names
@@ -99,7 +100,8 @@ impl ConsumerGroup {
             return false;
         };
         let pattern = member.topics_regex.as_ref();
-        let resolved = pattern.and_then(|pattern| self.facts.resolved_patterns().get(pattern));
+        let resolved =
+            pattern.and_then(|pattern| self.durable_state.resolved_patterns().get(pattern));
         member.topics.contains(name) || resolved.is_some_and(|value| value.topics.contains(name))
     }
 
@@ -119,21 +121,22 @@ impl ConsumerGroup {
         let Some((text, UnresolvedPattern { pattern, sight })) = new else {
             return;
         };
-        if self.resolving.immediately_resolved_count < PATTERNS_RESOLVED_BETWEEN_REFRESHES_MAX {
+        if self.pattern_refresh.immediately_resolved_count < PATTERNS_RESOLVED_BETWEEN_REFRESHES_MAX
+        {
             self.store_matching_topics(cx, text, topics_matching(pattern, cx.image, sight), fx);
-            self.resolving.immediately_resolved_count += 1;
-            self.resolving.last_started_at.get_or_insert(cx.now);
+            self.pattern_refresh.immediately_resolved_count += 1;
+            self.pattern_refresh.last_started_at.get_or_insert(cx.now);
         } else {
-            self.resolving.is_due = true;
+            self.pattern_refresh.is_due = true;
         }
     }
 
     /// Deletes the stored list of topics that match `pattern`, if no member subscribes to the pattern.
     pub(super) fn drop_pattern_if_unused(&mut self, pattern: &Arc<str>, fx: &mut Effects) {
-        if self.facts.resolved_patterns().contains_key(pattern)
-            && !self.facts.indexed_members().uses_pattern(pattern)
+        if self.durable_state.resolved_patterns().contains_key(pattern)
+            && !self.durable_state.indexed_members().uses_pattern(pattern)
         {
-            self.apply_and_write_record(Fact::ConsumerRegex(pattern.clone(), None), fx);
+            self.write_fact(Fact::ConsumerRegex(pattern.clone(), None), fx);
         }
     }
 
@@ -145,7 +148,7 @@ impl ConsumerGroup {
         }
         self.are_topics_stale = false;
         let hash = self.topics_hash(cx.image);
-        if must || hash != self.facts.metadata_hash() {
+        if must || hash != self.durable_state.metadata_hash() {
             self.bump_epoch(hash, fx);
         }
     }
@@ -153,14 +156,14 @@ impl ConsumerGroup {
     /// Raises the group epoch, and stores the hash of the subscribed topics with it.
     pub(super) fn bump_epoch(&mut self, metadata_hash: i64, fx: &mut Effects) {
         let value = ConsumerEpochValue {
-            epoch: self.facts.epoch().saturating_add(1),
+            epoch: self.durable_state.epoch().saturating_add(1),
             metadata_hash,
         };
-        let (epoch, count) = (value.epoch, self.facts.members().len());
+        let (epoch, count) = (value.epoch, self.durable_state.members().len());
         fx.note(format_args!(
             "group epoch {epoch} starts with {count} member(s)"
         ));
-        self.apply_and_write_record(Fact::ConsumerEpoch(Some(value)), fx);
+        self.write_fact(Fact::ConsumerEpoch(Some(value)), fx);
     }
 
     /// Refreshes the lists of topics that match the group's subscription patterns, if a refresh is due or in progress. One call handles
@@ -171,21 +174,26 @@ impl ConsumerGroup {
         sight: Option<&Sight>,
         fx: &mut Effects,
     ) -> bool {
-        if self.resolving.waiting.is_empty() && self.is_pattern_refresh_due(cx) {
-            self.resolving = PatternRefreshState {
+        if self.pattern_refresh.waiting.is_empty() && self.is_pattern_refresh_due(cx) {
+            self.pattern_refresh = PatternRefreshState {
                 is_due: false,
                 last_started_at: Some(cx.now),
                 immediately_resolved_count: 0,
-                waiting: self.facts.indexed_members().patterns().cloned().collect(),
+                waiting: self
+                    .durable_state
+                    .indexed_members()
+                    .patterns()
+                    .cloned()
+                    .collect(),
             };
         }
         let rest = self
-            .resolving
+            .pattern_refresh
             .waiting
             .len()
             .saturating_sub(PATTERNS_RESOLVED_PER_HEARTBEAT_MAX);
-        let mut texts = self.resolving.waiting.split_off(rest);
-        texts.retain(|text| self.facts.indexed_members().uses_pattern(text));
+        let mut texts = self.pattern_refresh.waiting.split_off(rest);
+        texts.retain(|text| self.durable_state.indexed_members().uses_pattern(text));
         let mut has_changed = false;
         for text in texts {
             // A stored pattern can fail to compile if it was stored by another release that accepts more syntax. In that case, keep the
@@ -203,12 +211,12 @@ impl ConsumerGroup {
     }
 
     fn is_pattern_refresh_due(&self, cx: &Cx<'_>) -> bool {
-        let Some(last_started_at) = self.resolving.last_started_at else {
+        let Some(last_started_at) = self.pattern_refresh.last_started_at else {
             return true;
         };
         let age = cx.now.since(last_started_at);
         let interval = cx.settings.consumer.regex_refresh_interval;
-        age > PATTERN_REFRESH_INTERVAL_MIN && (self.resolving.is_due || age > interval)
+        age > PATTERN_REFRESH_INTERVAL_MIN && (self.pattern_refresh.is_due || age > interval)
     }
 
     /// Stores the topics that a pattern matches, and returns whether they have changed.
@@ -219,7 +227,7 @@ impl ConsumerGroup {
         topics: BTreeSet<Arc<str>>,
         fx: &mut Effects,
     ) -> bool {
-        let before = self.facts.resolved_patterns().get(text);
+        let before = self.durable_state.resolved_patterns().get(text);
         if before.is_some_and(|before| before.topics == topics) {
             return false;
         }
@@ -228,7 +236,7 @@ impl ConsumerGroup {
             version: i64::try_from(cx.image.version().0).unwrap_or(i64::MAX),
             at: cx.wall,
         };
-        self.apply_and_write_record(Fact::ConsumerRegex(text.clone(), Some(value)), fx);
+        self.write_fact(Fact::ConsumerRegex(text.clone(), Some(value)), fx);
         true
     }
 
@@ -244,7 +252,7 @@ impl ConsumerGroup {
     fn compute_topics_hash(&self, image: &MetadataImage) -> i64 {
         let mut hash = FnvHasher::new();
         let mut is_any = false;
-        let names = self.facts.subscribed_topics().into_iter();
+        let names = self.durable_state.subscribed_topics().into_iter();
         for topic in names.filter_map(|name| image.topics().by_name(name)) {
             is_any = true;
             hash.write_bytes(&topic.id().to_bytes());

@@ -21,7 +21,9 @@ impl ConsumerGroup {
     /// Computes the target assignment for the current group epoch. Does nothing if that assignment already exists, or if the assignment
     /// interval has not passed since the previous computation.
     pub(super) fn update_target_assignment(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
-        if self.facts.epoch() <= self.facts.target_epoch() || self.is_too_soon_to_run_assignor(cx) {
+        if self.durable_state.epoch() <= self.durable_state.target_epoch()
+            || self.is_too_soon_to_run_assignor(cx)
+        {
             return;
         }
         let assignor = self.preferred_assignor(&cx.settings.consumer);
@@ -31,21 +33,21 @@ impl ConsumerGroup {
             .now
             .saturating_add(pace::pause_duration_for_work(work, cx.settings));
         for (id, partitions) in assignment {
-            if self.facts.target_assignment(&id) != Some(&partitions) {
-                self.apply_and_write_record(Fact::ConsumerTarget(id, Some(partitions)), fx);
+            if self.durable_state.target_assignment(&id) != Some(&partitions) {
+                self.write_fact(Fact::ConsumerTarget(id, Some(partitions)), fx);
             }
         }
         let value = ConsumerTargetEpochValue {
-            epoch: self.facts.epoch(),
+            epoch: self.durable_state.epoch(),
             at: Some(cx.wall),
         };
-        self.apply_and_write_record(Fact::ConsumerTargetEpoch(Some(value)), fx);
+        self.write_fact(Fact::ConsumerTargetEpoch(Some(value)), fx);
     }
 
     fn is_too_soon_to_run_assignor(&self, cx: &Cx<'_>) -> bool {
         let timing = cx.timing(&self.id);
         let last = self
-            .facts
+            .durable_state
             .target_computed_at()
             .filter(|last| *last <= cx.wall);
         let is_in_interval =
@@ -57,7 +59,7 @@ impl ConsumerGroup {
     /// The assignor that most members ask for. If there is a tie or no member asks, the order in the broker's settings decides.
     pub(super) fn preferred_assignor(&self, settings: &ConsumerGroupConfig) -> Assignor {
         let votes = |assignor: Assignor| {
-            self.facts
+            self.durable_state
                 .indexed_members()
                 .votes_for_assignor(assignor.name())
         };
@@ -73,7 +75,7 @@ impl ConsumerGroup {
         let mut subscribers = AssignorInput::default();
         // Most members have the same subscription, so each distinct subscription is looked up only once.
         let mut seen = BTreeMap::new();
-        for (id, member) in self.facts.members() {
+        for (id, member) in self.durable_state.members() {
             let topics = seen.entry((Arc::as_ptr(&member.topics), &member.topics_regex));
             let topics: &Arc<BTreeSet<_>> =
                 topics.or_insert_with(|| Arc::new(self.subscribed_topic_ids(member, image)));
@@ -82,7 +84,7 @@ impl ConsumerGroup {
                 Subscriber {
                     instance: member.instance.as_ref(),
                     topics: topics.clone(),
-                    target: self.facts.target_assignment(id),
+                    target: self.durable_state.target_assignment(id),
                 },
             );
         }

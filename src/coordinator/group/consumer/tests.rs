@@ -149,7 +149,10 @@ impl World {
                 self.log.push(record);
             }
         }
-        assert_eq!(self.replica.facts, self.group.facts, "replayed == live");
+        assert_eq!(
+            self.replica.durable_state, self.group.durable_state,
+            "replayed == live"
+        );
         self.assert_unique_partition_owners();
         (done, fx.answers)
     }
@@ -304,7 +307,10 @@ impl World {
         for record in compact_log(&self.log) {
             group.replay(record.fact);
         }
-        assert_eq!(group.facts, self.group.facts, "loaded == live");
+        assert_eq!(
+            group.durable_state, self.group.durable_state,
+            "loaded == live"
+        );
         self.group = group;
         self.run_on_group(|group, cx, _| group.start(cx));
     }
@@ -312,12 +318,15 @@ impl World {
     /// Asserts that no partition is in the current assignments of two members (invariant C1).
     fn assert_unique_partition_owners(&self) {
         let mut seen = BTreeSet::new();
-        for id in self.group.facts.members().keys() {
-            let current = self.group.facts.current_assignment(id);
+        for id in self.group.durable_state.members().keys() {
+            let current = self.group.durable_state.current_assignment(id);
             for (topic, indexes) in current.assigned.iter().chain(&current.revoking) {
                 for index in indexes {
                     assert!(seen.insert((*topic, *index)), "C1: {topic} {index} twice");
-                    assert_eq!(self.group.facts.partition_owner(*topic, *index), Some(id));
+                    assert_eq!(
+                        self.group.durable_state.partition_owner(*topic, *index),
+                        Some(id)
+                    );
                 }
             }
         }
@@ -328,11 +337,14 @@ impl World {
     }
 
     fn current_assignment(&self, member: &str) -> super::super::record::ConsumerCurrentValue {
-        self.group.facts.current_assignment(&member.into()).clone()
+        self.group
+            .durable_state
+            .current_assignment(&member.into())
+            .clone()
     }
 
     fn target_assignment(&self, member: &str) -> Partitions {
-        let target = self.group.facts.target_assignment(&member.into());
+        let target = self.group.durable_state.target_assignment(&member.into());
         target.cloned().unwrap_or_default()
     }
 }

@@ -62,7 +62,7 @@ impl Groups {
             GroupKind::Share(it) => (it.size_and_epoch(), it.member_heap_bytes()),
         };
         let (offset_count, offset_bytes) = match &group.kind {
-            GroupKind::Share(it) => it.stored_partition_count_and_bytes(),
+            GroupKind::Share(it) => it.stored_partitions_size(),
             GroupKind::Classic(_) | GroupKind::Consumer(_) => {
                 (group.offsets.committed_count(), group.offsets.heap_bytes())
             }

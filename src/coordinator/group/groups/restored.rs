@@ -132,7 +132,7 @@ impl Groups {
             topic: topic.name().clone(),
             partition: index.get(),
         };
-        let dropped = &self.walk.dropped;
+        let dropped = &self.scan.dropped;
         let resolver = TopicResolver { image, dropped };
         if let Some(own) = group.offsets.visible_offset(resolver, &of) {
             return Ok(Some(own.offset));
@@ -144,7 +144,7 @@ impl Groups {
 
 /// Makes a consumer retry its `OffsetFetch` while a restore from a backup has yet to bring back the committed offset or the records.
 /// Otherwise the consumer would find no offset, or an offset beyond the log's end, and apply `auto.offset.reset`.
-pub(super) fn defer_offset_fetch_during_restore(
+pub(super) fn defer_fetch_during_restore(
     image: &MetadataImage,
     offsets: &mut [FetchedOffset],
     require_stable: bool,

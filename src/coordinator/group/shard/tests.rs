@@ -38,7 +38,7 @@ struct World {
     transactional_batches: Vec<BatchId>,
     answers: BTreeMap<AskId, Response>,
     notes: Vec<String>,
-    asked: u64,
+    request_count: u64,
     log: Vec<Record>,
 }
 
@@ -54,7 +54,7 @@ impl World {
             transactional_batches: Vec::new(),
             answers: BTreeMap::new(),
             notes: Vec::new(),
-            asked: 0,
+            request_count: 0,
             log: Vec::new(),
         };
         world.start_shard();
@@ -96,8 +96,8 @@ impl World {
     }
 
     fn send_request(&mut self, request: Request) -> AskId {
-        let ask = AskId(self.asked);
-        self.asked += 1;
+        let ask = AskId(self.request_count);
+        self.request_count += 1;
         self.handle_event(Event::Ask(ask, request));
         ask
     }
@@ -426,8 +426,8 @@ fn writes_are_rejected_while_too_many_records_are_uncommitted() {
     assert!(is_commit_accepted(world.answers.get(&ask)));
 }
 
-/// Classic heartbeats are accepted even while the shard rejects writes because too many records are uncommitted. A classic heartbeat
-/// writes nothing, and rejecting it would make the member's session expire.
+/// Classic heartbeats are accepted even while the shard refuses writes because too many records are uncommitted. A classic heartbeat
+/// writes nothing, and refusing it would make the member's session expire.
 #[test]
 fn heartbeats_are_accepted_while_writes_are_rejected() {
     let mut world = World::new();
@@ -473,7 +473,7 @@ fn an_offset_fetch_with_require_stable_does_not_wait_for_later_commits() {
     assert_eq!(committed.map(|it| it.offset), Some(7));
 }
 
-/// The shard must reject an oversized request itself. Otherwise the log would reject the request's batch, and all groups of the shard
+/// The shard must refuse an oversized request itself. Otherwise the log would refuse the request's batch, and all groups of the shard
 /// would have to be reloaded.
 #[test]
 fn an_oversized_request_is_rejected_before_anything_is_written() {

@@ -55,7 +55,7 @@ impl ShareGroup {
             .now
             .saturating_add(self.effective_settings(cx).session_timeout);
         for (id, member) in &self.members {
-            self.division
+            self.target_assignment
                 .restore_member_assignment(id.clone(), member.assigned.clone());
             self.sessions.set(id.clone(), until);
         }
@@ -155,7 +155,7 @@ impl ShareGroup {
         }
         member.assigned = target;
         if before.as_ref() != Some(&member) {
-            self.apply_and_write_record(ShareFact::Member(id.clone(), Some(member)), fx);
+            self.write_fact(ShareFact::Member(id.clone(), Some(member)), fx);
         }
         let rules = self.effective_settings(cx);
         self.sessions
@@ -176,12 +176,12 @@ impl ShareGroup {
     ) -> Partitions {
         let own = cx.image.group_overrides(self.id.as_str());
         if !divides_partitions(own, cx.image.feature_level()) {
-            self.division = TargetAssignment::default();
+            self.target_assignment = TargetAssignment::default();
             return subscribed_partitions(cx.image, member);
         }
-        self.division
+        self.target_assignment
             .reassign_next_topics(cx, &self.members, &self.subscribed);
-        self.division
+        self.target_assignment
             .refresh_member_assignment(cx.image, id, member)
     }
 
@@ -193,8 +193,8 @@ impl ShareGroup {
     /// Removes the member and raises the group epoch in memory. The caller must then call `write_group_record` to persist the epoch.
     fn remove_member_and_bump_epoch(&mut self, id: &MemberId, fx: &mut Effects) {
         self.sessions.cancel(id);
-        self.division.remove_member(id);
-        self.apply_and_write_record(ShareFact::Member(id.clone(), None), fx);
+        self.target_assignment.remove_member(id);
+        self.write_fact(ShareFact::Member(id.clone(), None), fx);
         self.bump_group_epoch();
     }
 

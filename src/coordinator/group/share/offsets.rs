@@ -85,10 +85,10 @@ impl ShareGroup {
         let (snapshot, supplement) =
             logged.records_to_write(state, image.supports(Feature::ShareRetries));
         if snapshot.is_some() {
-            self.apply_and_write_record(ShareFact::Partition(of, snapshot), fx);
+            self.write_fact(ShareFact::Partition(of, snapshot), fx);
         }
         if supplement.is_some() || had_supplement {
-            self.apply_and_write_record(ShareFact::Supplement(of, supplement), fx);
+            self.write_fact(ShareFact::Supplement(of, supplement), fx);
         }
     }
 
@@ -225,7 +225,7 @@ impl ShareGroup {
             .collect();
         if !topics.is_empty() {
             for fact in self.partition_tombstones(&|id| topics.contains(&id)) {
-                self.apply_and_write_record(fact, fx);
+                self.write_fact(fact, fx);
             }
             self.value.topics.retain(|id, _| !topics.contains(id));
             self.write_group_record(fx);

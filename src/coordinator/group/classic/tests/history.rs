@@ -151,7 +151,7 @@ impl GroupSimulation {
             SimulatedEvent::Everybody => None,
         };
         if let Some(error) = refused {
-            self.count_error_and_check_group_unchanged(&error, &before);
+            self.note_error(&error, &before);
         }
         self.deliver_responses();
         self.check_group_invariants();
@@ -246,9 +246,9 @@ impl GroupSimulation {
         self.fixture.run_on_group(ClassicGroup::start);
     }
 
-    /// Adds `error` to the simulation's statistics. If the error rejects the client's identity, generation or protocol, also asserts that
+    /// Adds `error` to the simulation's statistics. If the error concerns the client's identity, generation or protocol, also asserts that
     /// the group is unchanged (invariant C4). `before` is the group's `Debug` output from before the request.
-    fn count_error_and_check_group_unchanged(&mut self, error: &GroupError, before: &str) {
+    fn note_error(&mut self, error: &GroupError, before: &str) {
         let name = match error {
             GroupError::UnknownMemberId => "unknown",
             GroupError::FencedInstanceId => "fenced",

@@ -82,7 +82,7 @@ fn only_the_leader_receives_the_member_list() {
     assert!(follower.members.is_empty() && !follower.skip_assignment);
 }
 
-/// A classic group is stored as a single record, with all its members. A join is therefore rejected if the new member would make that
+/// A classic group is stored as a single record, with all its members. A join is therefore refused if the new member would make that
 /// record too large for a batch.
 #[test]
 fn a_join_is_refused_if_the_group_record_would_exceed_a_batch() {

@@ -18,23 +18,26 @@ const BALANCING_ROUNDS_MAX: usize = 16;
 
 /// Assigns the unassigned partitions, and then moves partitions between each topic's subscribers to even out their partition counts.
 pub(super) fn assign(subscribers: &AssignorInput<'_>) -> Assignment {
-    let (kept, free) = subscribers.retained_and_unassigned_partitions();
-    let mut loads = AssignmentBuilder::new(subscribers, kept);
+    let (kept, free) = subscribers.split_retained_partitions();
+    let mut builder = AssignmentBuilder::new(subscribers, kept);
     let mut free_of: BTreeMap<TopicId, Vec<PartitionIndex>> = BTreeMap::new();
     for (topic, index) in free {
         free_of.entry(topic).or_default().push(index);
     }
-    let order = topics_in_assignment_order(subscribers, &loads.subscribers);
+    let order = topics_in_assignment_order(subscribers, &builder.subscribers);
     for topic in &order {
-        loads.assign_to_least_loaded(*topic, free_of.remove(topic).unwrap_or_default());
+        builder.assign_to_least_loaded(*topic, free_of.remove(topic).unwrap_or_default());
     }
     for _ in 0..BALANCING_ROUNDS_MAX {
-        let moved: usize = order.iter().map(|topic| loads.balance_topic(*topic)).sum();
+        let moved: usize = order
+            .iter()
+            .map(|topic| builder.balance_topic(*topic))
+            .sum();
         if moved == 0 {
             break;
         }
     }
-    loads.into_assignment()
+    builder.into_assignment()
 }
 
 /// Returns the topics in assignment order: most partitions per subscriber first, because such topics are the hardest to balance.
@@ -76,19 +79,14 @@ impl AssignmentBuilder {
     }
 
     /// For each subscriber of the topic: the total number of partitions that it holds, and its index in `ids`.
-    fn partition_counts_of_subscribers(
-        &self,
-        topic: TopicId,
-    ) -> impl Iterator<Item = (usize, usize)> {
+    fn subscriber_loads(&self, topic: TopicId) -> impl Iterator<Item = (usize, usize)> {
         let positions = self.subscribers.get(&topic).map_or(&[][..], Vec::as_slice);
         positions.iter().map(|at| (self.counts[*at], *at))
     }
 
     /// The topic's subscribers, the least loaded first.
     fn subscribers_by_load(&self, topic: TopicId) -> BinaryHeap<Reverse<(usize, usize)>> {
-        self.partition_counts_of_subscribers(topic)
-            .map(Reverse)
-            .collect()
+        self.subscriber_loads(topic).map(Reverse).collect()
     }
 
     /// Gives each partition to the least loaded subscriber.
@@ -110,16 +108,13 @@ impl AssignmentBuilder {
     ///
     /// The highest load only falls and the lowest only rises, so no member both loses and gains partitions in one call.
     fn balance_topic(&mut self, topic: TopicId) -> usize {
-        let Some((lowest, _)) = self.partition_counts_of_subscribers(topic).min() else {
+        let Some((lowest, _)) = self.subscriber_loads(topic).min() else {
             return 0;
         };
         let can_give = |(load, at): &(usize, usize)| {
             *load >= lowest + 2 && self.held[*at].contains_key(&topic)
         };
-        let mut givers: BinaryHeap<_> = self
-            .partition_counts_of_subscribers(topic)
-            .filter(can_give)
-            .collect();
+        let mut givers: BinaryHeap<_> = self.subscriber_loads(topic).filter(can_give).collect();
         if givers.is_empty() {
             return 0;
         }

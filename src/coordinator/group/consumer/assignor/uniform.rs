@@ -16,7 +16,7 @@ pub(super) fn assign(subscribers: &AssignorInput<'_>) -> Assignment {
         return Assignment::new();
     };
     let mut larger_shares = total % member_count;
-    let (mut assignment, mut free) = subscribers.retained_and_unassigned_partitions();
+    let (mut assignment, mut free) = subscribers.split_retained_partitions();
 
     // If the division leaves a remainder, some members get one extra partition. Choose the members that already own the most
     // partitions, so that the fewest partitions move.

@@ -149,7 +149,7 @@ fn a_heartbeat_with_a_wrong_member_epoch_is_fenced() {
         2
     );
     world.heartbeat_ok(&heartbeat_with_partitions("a", 2, &kept));
-    // A heartbeat with the member's previous epoch is rejected if it does not list the partitions that the member owns.
+    // A heartbeat with the member's previous epoch is refused if it does not list the partitions that the member owns.
     assert!(matches!(
         world.heartbeat_err(&bare_heartbeat("a", 1)),
         FencedMemberEpoch(_)
@@ -170,7 +170,7 @@ fn the_previous_epoch_is_accepted_after_a_lost_response() {
     assert_eq!(lost.epoch, 2);
     let again = world.heartbeat_ok(&heartbeat_with_partitions("a", 1, &kept));
     assert_eq!((again.epoch, again.assignment), (2, Some(kept)));
-    // The previous epoch is rejected if the member claims partitions that are not assigned to it.
+    // The previous epoch is refused if the member claims partitions that are not assigned to it.
     let all = world.partitions("t", &[0, 1]);
     assert!(matches!(
         world.heartbeat_err(&heartbeat_with_partitions("a", 1, &all)),

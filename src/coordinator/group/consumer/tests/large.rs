@@ -38,12 +38,12 @@ fn equal_subscriptions_are_stored_and_hashed_once() {
     world.group.cached_topics_hash = Some(7);
     world.heartbeat_ok(&join_heartbeat("b", &["t", "u"]));
     world.heartbeat_ok(&join_heartbeat("c", &["t"]));
-    let topics = |id: &str| &world.group.facts.member(&id.into()).unwrap().topics;
+    let topics = |id: &str| &world.group.durable_state.member(&id.into()).unwrap().topics;
     assert!(Arc::ptr_eq(topics("a"), topics("b")));
     world.heartbeat_ok(&bare_heartbeat("a", LEAVE_EPOCH));
-    assert_eq!(world.group.facts.metadata_hash(), 7);
+    assert_eq!(world.group.durable_state.metadata_hash(), 7);
     world.heartbeat_ok(&bare_heartbeat("b", LEAVE_EPOCH));
-    assert_ne!(world.group.facts.metadata_hash(), 7);
+    assert_ne!(world.group.durable_state.metadata_hash(), 7);
     assert_eq!(world.group.subscribed_topics().len(), 1);
 }
 
@@ -59,7 +59,7 @@ fn members_that_time_out_together_are_removed_over_several_ticks() {
         assert!(at.as_millis() > world.now);
         world.now = at.as_millis();
         world.run_on_group(ConsumerGroup::tick);
-        left.push(world.group.facts.members().len());
+        left.push(world.group.durable_state.members().len());
     }
     assert_eq!(left, [3, 1, 0]);
 }
@@ -78,7 +78,7 @@ fn a_heartbeat_resolves_only_a_few_patterns() {
     let mut resolved = Vec::new();
     for _ in 0..3 {
         world.heartbeat_ok(&bare_heartbeat("m0", world.current_assignment("m0").epoch));
-        let patterns = world.group.facts.resolved_patterns().values();
+        let patterns = world.group.durable_state.resolved_patterns().values();
         resolved.push(patterns.filter(|it| it.topics.contains("u")).count());
     }
     assert_eq!(resolved, [4, 8, 10]);

@@ -217,7 +217,7 @@ fn a_member_with_an_unknown_state_code_is_fenced_until_it_owns_no_partitions() {
     let mut current = world.current_assignment("a");
     current.state = 9;
     let fact = Fact::ConsumerCurrent("a".into(), Some(current));
-    world.run_on_group(|group, _, fx| group.apply_and_write_record(fact, fx));
+    world.run_on_group(|group, _, fx| group.write_fact(fact, fx));
     assert!(matches!(
         world.heartbeat_err(&bare_heartbeat("a", 1)),
         GroupError::FencedMemberEpoch(_)

@@ -111,7 +111,7 @@ fn a_pattern_without_subscribers_is_deleted() {
     world.heartbeat_ok(&join_heartbeat_with_regex("m", "t.*"));
     world.heartbeat_ok(&join_heartbeat_with_regex("n", "t.*"));
     world.heartbeat_ok(&bare_heartbeat("n", -1));
-    assert_eq!(world.group.facts.resolved_patterns().len(), 1);
+    assert_eq!(world.group.durable_state.resolved_patterns().len(), 1);
     // Sending an empty string as the pattern ends the member's pattern subscription.
     let epoch = world.current_assignment("m").epoch;
     let no_more = ConsumerHeartbeat {
@@ -120,10 +120,10 @@ fn a_pattern_without_subscribers_is_deleted() {
     };
     let heard = world.heartbeat_ok(&no_more);
     assert_eq!(heard.assignment, Some(Partitions::new()));
-    assert!(world.group.facts.resolved_patterns().is_empty());
+    assert!(world.group.durable_state.resolved_patterns().is_empty());
     world.heartbeat_ok(&join_heartbeat_with_regex("o", "ta"));
     world.heartbeat_ok(&bare_heartbeat("o", -1));
-    assert!(world.group.facts.resolved_patterns().is_empty());
+    assert!(world.group.durable_state.resolved_patterns().is_empty());
 }
 
 #[test]
@@ -131,10 +131,10 @@ fn a_loaded_group_resolves_its_unresolved_patterns() {
     let mut world = World::new(&[("ta", 1)]);
     world.heartbeat_ok(&join_heartbeat_with_regex("m", "t.*"));
     let forget = Fact::ConsumerRegex("t.*".into(), None);
-    world.run_on_group(|group, _, fx| group.apply_and_write_record(forget, fx));
+    world.run_on_group(|group, _, fx| group.write_fact(forget, fx));
     world.fail_over();
     world.heartbeat_ok(&bare_heartbeat("m", 1));
-    assert_eq!(world.group.facts.resolved_patterns().len(), 1);
+    assert_eq!(world.group.durable_state.resolved_patterns().len(), 1);
 }
 
 /// Regression: a member that sent a new pattern with each heartbeat made the coordinator scan all topic names each time.
@@ -149,13 +149,13 @@ fn new_patterns_beyond_the_limit_wait_for_the_next_refresh() {
         };
         epoch = world.heartbeat_ok(&changed).epoch;
         assert_eq!(
-            world.group.facts.resolved_patterns().len(),
+            world.group.durable_state.resolved_patterns().len(),
             usize::from(n < 4),
             "{n}"
         );
     }
     assert_eq!(world.current_assignment("m").assigned, Partitions::new());
-    // Although matching new patterns is now postponed, an invalid pattern is still rejected immediately.
+    // Although matching new patterns is now postponed, an invalid pattern is still refused immediately.
     let bad = ConsumerHeartbeat {
         epoch,
         ..join_heartbeat_with_regex("m", "(")
@@ -164,9 +164,15 @@ fn new_patterns_beyond_the_limit_wait_for_the_next_refresh() {
     world.advance_seconds(11);
     let heard = world.heartbeat_ok(&bare_heartbeat("m", epoch));
     assert_eq!(heard.assignment, Some(world.partitions("ta", &[0])));
-    assert!(world.group.facts.resolved_patterns().contains_key("ta|x19"));
+    assert!(
+        world
+            .group
+            .durable_state
+            .resolved_patterns()
+            .contains_key("ta|x19")
+    );
     // After the refresh, new patterns are resolved immediately again.
     let other = join_heartbeat_with_regex("n", "ta|y");
     world.heartbeat_ok(&other);
-    assert_eq!(world.group.facts.resolved_patterns().len(), 2);
+    assert_eq!(world.group.durable_state.resolved_patterns().len(), 2);
 }

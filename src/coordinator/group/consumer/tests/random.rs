@@ -368,12 +368,15 @@ impl Simulation {
     }
 
     fn check_invariants(&mut self) {
-        let facts = &self.world.group.facts;
-        assert!(facts.epoch() >= self.group_epoch, "epochs never go back");
-        self.group_epoch = facts.epoch();
-        assert!(facts.target_epoch() <= facts.epoch());
-        for id in facts.members().keys() {
-            let epoch = facts.current_assignment(id).epoch;
+        let durable_state = &self.world.group.durable_state;
+        assert!(
+            durable_state.epoch() >= self.group_epoch,
+            "epochs never go back"
+        );
+        self.group_epoch = durable_state.epoch();
+        assert!(durable_state.target_epoch() <= durable_state.epoch());
+        for id in durable_state.members().keys() {
+            let epoch = durable_state.current_assignment(id).epoch;
             if epoch > 0 {
                 let before = self.epochs.insert(id.to_string(), epoch);
                 assert!(
@@ -394,7 +397,7 @@ impl Simulation {
         let classics = self.classics.iter();
         let classics = classics.map(|reader| (&reader.id, &reader.told, &reader.owned));
         for (id, told, owned) in readers.chain(classics) {
-            let member = self.world.group.facts.member(&id.as_str().into());
+            let member = self.world.group.durable_state.member(&id.as_str().into());
             if member.is_none() {
                 continue;
             }

@@ -92,7 +92,7 @@ fn describe_classic_state(world: &mut World) -> Option<&'static str> {
     }
 }
 
-/// Regression: an invalid `ConsumerGroupHeartbeat` upgraded a classic group before being rejected, and the group was then downgraded
+/// Regression: an invalid `ConsumerGroupHeartbeat` upgraded a classic group before being refused, and the group was then downgraded
 /// again. Each such heartbeat forced all members to rejoin.
 #[test]
 fn a_rejected_consumer_heartbeat_does_not_upgrade_a_classic_group() {

@@ -391,7 +391,7 @@ fn a_large_group_is_deleted_in_steps_and_rejects_joins_meanwhile() {
     let mut sizes = Vec::new();
     for _ in 0..2 {
         assert_eq!(
-            send_join_and_get_immediate_error(&mut world),
+            immediate_join_error(&mut world),
             Some(GroupError::NotAvailable)
         );
         let before = world.log.len();
@@ -408,8 +408,8 @@ fn a_large_group_is_deleted_in_steps_and_rejects_joins_meanwhile() {
     assert!(send_heartbeat(&mut world, join_heartbeat("m")).is_ok());
 }
 
-/// Sends a join, and returns its error if the shard rejects it without waiting for the log.
-fn send_join_and_get_immediate_error(world: &mut World) -> Option<GroupError> {
+/// Sends a join, and returns its error if the shard refuses it without waiting for the log.
+fn immediate_join_error(world: &mut World) -> Option<GroupError> {
     let ask = world.send_request(Request::ConsumerHeartbeat(join_heartbeat("m")));
     match world.answers.remove(&ask)? {
         Response::ConsumerHeartbeat(answer) => answer.err(),

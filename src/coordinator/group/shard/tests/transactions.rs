@@ -94,7 +94,7 @@ fn c3_the_last_committed_offset_in_log_order_wins() {
     }
 }
 
-/// Invariant C4: a producer that the log rejects cannot commit offsets. The rejection does not affect other requests.
+/// Invariant C4: a producer that the log refuses cannot commit offsets. The refusal does not affect other requests.
 #[test]
 fn c4_a_rejected_append_fails_only_the_request_that_caused_it() {
     let mut world = World::new();

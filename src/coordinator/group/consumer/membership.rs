@@ -34,9 +34,9 @@ impl ConsumerGroup {
     ) -> Result<SenderMembership, GroupError> {
         let id = &heartbeat.member;
         let is_joining = heartbeat.epoch == JOIN_EPOCH;
-        let is_member = self.facts.member(id).is_some();
+        let is_member = self.durable_state.member(id).is_some();
         if let Some(instance) = &heartbeat.instance {
-            match self.facts.member_id_of_instance(instance) {
+            match self.durable_state.member_id_of_instance(instance) {
                 None if !is_joining => return Err(GroupError::UnknownMemberId),
                 None => {}
                 Some(known) if known != id && !is_joining => {
@@ -62,17 +62,17 @@ impl ConsumerGroup {
                 Err(GroupError::UnknownMemberId)
             };
         }
-        check_member_epoch(self.facts.current_assignment(id), heartbeat)?;
+        check_member_epoch(self.durable_state.current_assignment(id), heartbeat)?;
         Ok(SenderMembership::Known)
     }
 
     /// Whether a new member may take this static member's instance id.
     fn may_replace_static_member(&self, id: &MemberId) -> bool {
         let is_classic = self
-            .facts
+            .durable_state
             .member(id)
             .is_some_and(|known| known.classic.is_some());
-        is_classic || self.facts.current_assignment(id).epoch == STATIC_LEAVE_EPOCH
+        is_classic || self.durable_state.current_assignment(id).epoch == STATIC_LEAVE_EPOCH
     }
 
     /// Transfers a static member's metadata, target and current assignment to the member id `new`, and resets its member epoch to 0.
@@ -83,15 +83,15 @@ impl ConsumerGroup {
         fx: &mut Effects,
     ) {
         let member = self
-            .facts
+            .durable_state
             .member(old)
             .cloned()
             .map(Member::into_record_value);
-        let target = self.facts.target_assignment(old).cloned();
+        let target = self.durable_state.target_assignment(old).cloned();
         let current = ConsumerCurrentValue {
             epoch: JOIN_EPOCH,
             previous_epoch: JOIN_EPOCH,
-            ..self.facts.current_assignment(old).clone()
+            ..self.durable_state.current_assignment(old).clone()
         };
         if old != new {
             for fact in [
@@ -99,15 +99,15 @@ impl ConsumerGroup {
                 Fact::ConsumerTarget(old.clone(), None),
                 Fact::ConsumerMember(old.clone(), None),
             ] {
-                self.apply_and_write_record(fact, fx);
+                self.write_fact(fact, fx);
             }
         }
         self.cancel_timers(old);
-        self.apply_and_write_record(Fact::ConsumerMember(new.clone(), member), fx);
+        self.write_fact(Fact::ConsumerMember(new.clone(), member), fx);
         if let Some(target) = target {
-            self.apply_and_write_record(Fact::ConsumerTarget(new.clone(), Some(target)), fx);
+            self.write_fact(Fact::ConsumerTarget(new.clone(), Some(target)), fx);
         }
-        self.apply_and_write_record(Fact::ConsumerCurrent(new.clone(), Some(current)), fx);
+        self.write_fact(Fact::ConsumerCurrent(new.clone(), Some(current)), fx);
     }
 }
 

@@ -56,15 +56,15 @@ mod tests {
     #[test]
     fn a_busy_partition_delays_another_by_only_one_item() {
         let index = |number| PartitionIndex::from_wire(number).unwrap();
-        let mut turns = RoundRobinQueue::new();
+        let mut queue = RoundRobinQueue::new();
         for item in 0..4 {
-            turns.push(index(0), item);
+            queue.push(index(0), item);
         }
-        assert_eq!(turns.pop(), Some(0));
-        turns.push(index(7), 70);
-        assert_eq!(turns.item_count(), 4);
-        let rest: Vec<_> = std::iter::from_fn(|| turns.pop()).collect();
+        assert_eq!(queue.pop(), Some(0));
+        queue.push(index(7), 70);
+        assert_eq!(queue.item_count(), 4);
+        let rest: Vec<_> = std::iter::from_fn(|| queue.pop()).collect();
         assert_eq!(rest, [1, 70, 2, 3]);
-        assert_eq!(turns.item_count(), 0);
+        assert_eq!(queue.item_count(), 0);
     }
 }

@@ -43,13 +43,13 @@ impl DurableState {
     pub(super) fn apply(&mut self, fact: Fact) -> bool {
         let id = match &fact {
             Fact::ConsumerMember(id, _) | Fact::ConsumerCurrent(id, _) => id.clone(),
-            _ => return self.apply_without_counting_stable_members(fact),
+            _ => return self.store_fact(fact),
         };
         if let Some(epoch) = self.member_epoch_if_stable(&id) {
             let left = self.stable_member_count(epoch) - 1;
             insert_or_remove(&mut self.stable_counts, epoch, (left > 0).then_some(left));
         }
-        let may_change_topics = self.apply_without_counting_stable_members(fact);
+        let may_change_topics = self.store_fact(fact);
         if let Some(epoch) = self.member_epoch_if_stable(&id) {
             *self.stable_counts.entry(epoch).or_default() += 1;
         }
@@ -71,8 +71,9 @@ impl DurableState {
         self.stable_member_count(self.target_epoch()) == self.members().len()
     }
 
-    fn apply_without_counting_stable_members(&mut self, fact: Fact) -> bool {
-        let (old_bytes, new_bytes) = self.heap_bytes_before_and_after_record(&fact);
+    /// Like `apply`, but does not update the counts of stable members.
+    fn store_fact(&mut self, fact: Fact) -> bool {
+        let (old_bytes, new_bytes) = self.heap_bytes_change(&fact);
         self.heap_bytes = self.heap_bytes + new_bytes.unwrap_or(0) - old_bytes.unwrap_or(0);
         match fact {
             Fact::Offset(..) | Fact::Classic(_) | Fact::Share(_) => {}
@@ -117,7 +118,7 @@ impl DurableState {
     }
 
     /// Returns the estimated memory use of the pattern or assignment that `fact` sets, before and after `fact` is applied.
-    fn heap_bytes_before_and_after_record(&self, fact: &Fact) -> (Option<usize>, Option<usize>) {
+    fn heap_bytes_change(&self, fact: &Fact) -> (Option<usize>, Option<usize>) {
         match fact {
             Fact::ConsumerRegex(pattern, value) => (
                 self.patterns.get(pattern).map(heap::resolved_pattern_bytes),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use ottla_storage::time::MonoMillis;
 
-use super::join::reject_waiting_requests;
+use super::join::refuse_waiting_requests;
 use super::member::ClassicMember;
 use super::state::State;
 use super::{ClassicGroup, Timer};
@@ -47,15 +47,15 @@ impl ClassicGroup {
         fx: &mut Effects,
     ) {
         if let Some((earlier, _)) = self
-            .returns
+            .static_rejoins
             .waiting
             .insert(instance.clone(), (ask, join.clone()))
         {
             fx.answer(earlier, Response::Join(Err(GroupError::FencedInstanceId)));
         }
-        if self.state == State::Stable && cx.now < self.returns.pause_end {
+        if self.state == State::Stable && cx.now < self.static_rejoins.pause_end {
             self.timers
-                .set(Timer::StaticRejoins, self.returns.pause_end);
+                .set(Timer::StaticRejoins, self.static_rejoins.pause_end);
         } else {
             self.process_static_rejoins(cx, fx);
         }
@@ -66,44 +66,44 @@ impl ClassicGroup {
     pub(super) fn process_static_rejoins(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.timers.cancel(&Timer::StaticRejoins);
         let led_before = self.members.leader_id().cloned();
-        let mut returned = Vec::new();
-        for (instance, (ask, join)) in std::mem::take(&mut self.returns.waiting) {
+        let mut rejoined = Vec::new();
+        for (instance, (ask, join)) in std::mem::take(&mut self.static_rejoins.waiting) {
             match self.replace_static_member(cx, &instance, &join, fx) {
-                Ok(old) => returned.push(RejoinedStaticMember { ask, join, old }),
+                Ok(old) => rejoined.push(RejoinedStaticMember { ask, join, old }),
                 Err(error) => fx.answer(ask, Response::Join(Err(error))),
             }
         }
-        let Some(first) = returned.first() else {
+        let Some(first) = rejoined.first() else {
             return;
         };
         let needs_no_generation =
             self.state == State::Stable && self.protocol == self.members.choose_protocol();
         if !needs_no_generation {
-            for one in &returned {
+            for one in &rejoined {
                 self.defer_join_response(&one.join.new_member, one.ask, fx);
             }
             let why = format_args!(
                 "static member {} replaces {}",
                 first.join.new_member, first.old
             );
-            return self.start_or_advance_rebalance(cx, why, fx);
+            return self.on_membership_change(cx, why, fx);
         }
         self.write_group_record(fx);
         let work = pace::WORK_UNITS_PER_MEMBER * self.members.len()
             + self.members.memory_bytes() / MEMBER_BYTES_PER_WORK_UNIT;
-        self.returns.pause_end = cx
+        self.static_rejoins.pause_end = cx
             .now
             .saturating_add(pace::pause_duration_for_work(work, cx.settings));
-        for one in returned {
+        for one in rejoined {
             let answer = self.static_rejoin_response(&one.join, led_before.as_ref());
             fx.answer(one.ask, Response::Join(Ok(answer)));
         }
     }
 
-    /// Rejects the delayed joins of restarted static members, because the generation is ending. The clients must join again.
-    pub(super) fn reject_static_rejoins(&mut self, fx: &mut Effects) {
+    /// Refuses the delayed joins of restarted static members, because the generation is ending. The clients must join again.
+    pub(super) fn refuse_static_rejoins(&mut self, fx: &mut Effects) {
         self.timers.cancel(&Timer::StaticRejoins);
-        for (ask, _) in std::mem::take(&mut self.returns.waiting).into_values() {
+        for (ask, _) in std::mem::take(&mut self.static_rejoins.waiting).into_values() {
             fx.answer(ask, Response::Join(Err(GroupError::RebalanceInProgress)));
         }
     }
@@ -131,7 +131,7 @@ impl ClassicGroup {
             .members
             .replace_static_member(&old, ClassicMember::from_join(id.clone(), join))
         {
-            reject_waiting_requests(&former, &GroupError::FencedInstanceId, fx);
+            refuse_waiting_requests(&former, &GroupError::FencedInstanceId, fx);
         }
         self.timers.cancel(&Timer::Session(old.clone()));
         self.refresh_session(cx, id);

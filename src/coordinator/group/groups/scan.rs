@@ -1,4 +1,4 @@
-//! Background work on all groups of a partition, divided into short *slices* so that it does not block requests.
+//! Background work on all groups of a partition, divided into short *steps* so that it does not block requests.
 //!
 //! A *pass* visits every group and does the following:
 //!
@@ -27,7 +27,7 @@ use crate::group::offsets::{CommittedOffsetEntry, InFlightRecord};
 use crate::group::record::Fact;
 use crate::group::request::{Request, TopicPartition};
 
-/// How many committed offsets one step (a *slice*) of the background scan may visit. A group without offsets counts as one offset.
+/// How many committed offsets one step of the background scan may visit. A group without offsets counts as one offset.
 const OFFSETS_PER_SCAN_STEP: usize = 256;
 /// How many offsets one step of the background scan may visit right after an event such as a partition load or a metadata change.
 /// This is less than `OFFSETS_PER_SCAN_STEP`, because all partitions of the coordinator may then scan at the same moment.
@@ -46,7 +46,7 @@ pub(super) struct BackgroundScan {
     /// The names of deleted topics whose deletion is not recorded in the metadata. The scan must still remove their committed offsets.
     pub(super) dropped: BTreeSet<Arc<str>>,
     pass: Option<ScanPass>,
-    report: ExpiryLogBuffer,
+    expiry_log: ExpiryLogBuffer,
 }
 
 #[derive(Clone, Debug)]
@@ -56,7 +56,7 @@ struct ScanPass {
     /// removed from that set.
     dropped: BTreeSet<Arc<str>>,
     /// The last group that the pass has finished.
-    done: Option<GroupId>,
+    last_finished: Option<GroupId>,
     /// If the pass has stopped in the middle of a group's offsets, this is the position at which it resumes.
     unfinished_group: Option<OffsetScanCursor>,
 }
@@ -87,7 +87,7 @@ struct ScanStep<'a> {
     expires_offsets: bool,
     budget: &'a mut usize,
     outcomes: &'a mut Outcomes,
-    report: &'a mut ExpiryLogBuffer,
+    expiry_log: &'a mut ExpiryLogBuffer,
 }
 
 impl BackgroundScan {
@@ -97,7 +97,7 @@ impl BackgroundScan {
     }
 
     /// Removes the unfinished pass over the groups from `self` and returns it. If there is none, returns a new pass if one is due.
-    fn take_or_start_pass(&mut self, now: MonoMillis) -> Option<ScanPass> {
+    fn take_pass(&mut self, now: MonoMillis) -> Option<ScanPass> {
         if self.pass.is_some() {
             return self.pass.take();
         }
@@ -106,7 +106,7 @@ impl BackgroundScan {
         (expires_offsets || is_wanted).then(|| ScanPass {
             expires_offsets,
             dropped: self.dropped.clone(),
-            done: None,
+            last_finished: None,
             unfinished_group: None,
         })
     }
@@ -151,14 +151,14 @@ impl Groups {
 
     /// Whether a background pass over all groups has been requested and has not started yet.
     pub(in crate::group) const fn wants_pass(&self) -> bool {
-        self.walk.is_wanted
+        self.scan.is_wanted
     }
 
     /// Takes the collected report of expired offsets as a log message. While a pass over the groups is running, returns `None` until the
     /// report is full, unless `is_last_call` is set.
     pub(crate) fn take_expiry_log_message(&mut self, is_last_call: bool) -> Option<String> {
-        let is_time = is_last_call || self.walk.pass.is_none() || self.walk.report.is_full();
-        is_time.then(|| self.walk.report.take_message())?
+        let is_time = is_last_call || self.scan.pass.is_none() || self.scan.expiry_log.is_full();
+        is_time.then(|| self.scan.expiry_log.take_message())?
     }
 
     /// When a topic is deleted or restored, a background pass moves its offsets to different record keys. This method immediately moves
@@ -171,7 +171,7 @@ impl Groups {
         let mut outcomes = Outcomes::new();
         let resolver = TopicResolver {
             image: cx.image,
-            dropped: &self.walk.dropped,
+            dropped: &self.scan.dropped,
         };
         if cx.image.deletions().is_empty() && resolver.dropped.is_empty() {
             return outcomes;
@@ -205,12 +205,12 @@ impl Groups {
     fn run_scan_step(&mut self, cx: &Cx<'_>, mut budget: usize) -> Outcomes {
         let mut outcomes = Outcomes::new();
         while budget > 0
-            && let Some(mut pass) = self.walk.take_or_start_pass(cx.now)
+            && let Some(mut pass) = self.scan.take_pass(cx.now)
         {
             if self.visit_next_group(cx, &mut pass, &mut budget, &mut outcomes) {
-                self.walk.pass = Some(pass);
+                self.scan.pass = Some(pass);
             } else {
-                self.walk.finish_pass(cx, &pass);
+                self.scan.finish_pass(cx, &pass);
                 budget -= 1;
             }
         }
@@ -226,8 +226,8 @@ impl Groups {
         budget: &mut usize,
         outcomes: &mut Outcomes,
     ) -> bool {
-        let first = match (&pass.unfinished_group, &pass.done) {
-            (Some(visit), _) => Bound::Included(&visit.id),
+        let first = match (&pass.unfinished_group, &pass.last_finished) {
+            (Some(cursor), _) => Bound::Included(&cursor.id),
             (None, Some(id)) => Bound::Excluded(id),
             (None, None) => Bound::Unbounded,
         };
@@ -236,34 +236,35 @@ impl Groups {
             return false;
         };
         let id = id.clone();
-        let unfinished_group = pass.unfinished_group.take().filter(|visit| visit.id == id);
-        let mut visit = unfinished_group.unwrap_or_else(|| OffsetScanCursor {
+        let unfinished_group = pass
+            .unfinished_group
+            .take()
+            .filter(|cursor| cursor.id == id);
+        let mut cursor = unfinished_group.unwrap_or_else(|| OffsetScanCursor {
             id: id.clone(),
             after: None,
             cached_subscriptions: None,
         });
         let outcome_count = outcomes.len();
         let was_kept = group.is_kept_until_expiry_check;
-        let mut slice = ScanStep {
+        let mut step = ScanStep {
             cx,
             resolver: TopicResolver {
                 image: cx.image,
-                dropped: &self.walk.dropped,
+                dropped: &self.scan.dropped,
             },
             expires_offsets: pass.expires_offsets,
             budget,
             outcomes,
-            report: &mut self.walk.report,
+            expiry_log: &mut self.scan.expiry_log,
         };
-        if slice.remove_members_if_standby(&id, group)
-            && slice.move_and_expire_offsets(&mut visit, group)
-        {
-            pass.done = Some(id.clone());
+        if step.remove_members_if_standby(&id, group) && step.scan_offsets(&mut cursor, group) {
+            pass.last_finished = Some(id.clone());
         } else {
-            pass.unfinished_group = Some(visit);
+            pass.unfinished_group = Some(cursor);
         }
         if outcomes.len() > outcome_count || was_kept || group.can_be_dropped() {
-            self.update_deadline_or_drop_group(&id);
+            self.on_group_changed(&id);
         }
         true
     }
@@ -302,8 +303,8 @@ impl ScanStep<'_> {
     ///
     /// An offset whose topic was deleted or restored is moved to a new key, or removed. If `expires_offsets` is set, expired offsets are
     /// deleted, and so is a classic or consumer group that is left without members and offsets.
-    fn move_and_expire_offsets(&mut self, visit: &mut OffsetScanCursor, group: &mut Group) -> bool {
-        let id = visit.id.clone();
+    fn scan_offsets(&mut self, cursor: &mut OffsetScanCursor, group: &mut Group) -> bool {
+        let id = cursor.id.clone();
         if let GroupKind::Share(share) = &mut group.kind {
             let outcome_count = self.outcomes.len();
             share.snapshot_after_downgrade(self.cx.image, self.outcomes);
@@ -317,22 +318,22 @@ impl ScanStep<'_> {
             }
             return true;
         }
-        let after = visit.after.take();
+        let after = cursor.after.take();
         let rest = group.offsets.committed_entries_after_key(after.as_ref());
         let mut part: Vec<_> = rest.take(*self.budget + 1).collect();
         let is_done = part.len() <= *self.budget;
         part.truncate(*self.budget);
-        visit.after = part
+        cursor.after = part
             .last()
             .filter(|_| !is_done)
             .map(CommittedOffsetEntry::key);
-        let last = visit.after.as_ref();
+        let last = cursor.after.as_ref();
         let mut to_move = group
             .offsets
             .in_flight_or_pending_between(after.as_ref(), last);
         self.spend_budget(part.len() + to_move.len());
         let mut in_place = Vec::new();
-        for run in part.chunk_by(CommittedOffsetEntry::has_same_topic_name_and_hint) {
+        for run in part.chunk_by(CommittedOffsetEntry::has_same_topic) {
             let Some(first) = run.first() else {
                 continue;
             };
@@ -343,7 +344,7 @@ impl ScanStep<'_> {
             }
         }
         let mut expired =
-            self.find_expired_offsets(group, &in_place, &mut visit.cached_subscriptions);
+            self.find_expired_offsets(group, &in_place, &mut cursor.cached_subscriptions);
         for of in &to_move {
             group.move_offset_to_correct_key(&id, self.resolver, of, self.outcomes);
         }
@@ -374,7 +375,7 @@ impl ScanStep<'_> {
         offsets: &[CommittedOffsetEntry<'_>],
         cached_subscriptions: &mut Option<Subscriptions>,
     ) -> Vec<(TopicPartition, ExpiryReason)> {
-        let facts = expiry::OffsetExpiryContext {
+        let context = expiry::OffsetExpiryContext {
             now: self.cx.expiry,
             retention: self.cx.settings.offsets_retention,
             grace: self.cx.settings.offsets_retention_check_interval,
@@ -385,13 +386,13 @@ impl ScanStep<'_> {
         let judged = |cached_subscriptions: Option<&Subscriptions>| -> Vec<_> {
             let verdicts = offsets.iter().filter_map(|entry| {
                 let is_subscribed = cached_subscriptions.is_some_and(|it| it.contains(entry.topic));
-                let reason = facts.expiry_reason(entry.value, is_subscribed)?;
+                let reason = context.expiry_reason(entry.value, is_subscribed)?;
                 Some((entry.key(), reason))
             });
             verdicts.collect()
         };
         let suspects = judged(cached_subscriptions.as_ref());
-        if suspects.is_empty() || !facts.has_members {
+        if suspects.is_empty() || !context.has_members {
             return suspects;
         }
         judged(Some(
@@ -411,7 +412,7 @@ impl ScanStep<'_> {
             group.write_records_in_one_batch(id, vec![Fact::Offset(of, None)], self.outcomes);
         }
         for (reason, topics) in topics {
-            self.report.add(id, reason, topics);
+            self.expiry_log.add(id, reason, topics);
         }
     }
 }
