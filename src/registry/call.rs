@@ -45,7 +45,7 @@ pub fn is_registry_path(path: &str) -> bool {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Which {
+pub(crate) enum VersionSelector {
     Latest,
     Number(i32),
 }
@@ -81,14 +81,14 @@ pub(crate) enum Action {
     /// A broker asks whether a record may carry this id.
     Validate(SchemaId),
     ListVersions,
-    GetVersion(Which, Shape),
+    GetVersion(VersionSelector, Shape),
     GetByMetadata,
-    Referrers(Which),
+    Referrers(VersionSelector),
     LookUp(Offer),
-    Check(Option<Which>, Offer),
+    Check(Option<VersionSelector>, Offer),
     Register(Offer),
     DeleteSubject,
-    DeleteVersion(Which),
+    DeleteVersion(VersionSelector),
     GetSetting(Setting),
     PutSetting(Setting, Value),
     DeleteSetting(Setting),
@@ -252,7 +252,7 @@ impl Call {
             self.action,
             Action::Constant(_)
                 | Action::GetById(..)
-                | Action::GetVersion(Which::Number(_), _)
+                | Action::GetVersion(VersionSelector::Number(_), _)
                 | Action::Validate(_)
                 | Action::LookUp(_)
                 | Action::Register(_)
@@ -294,15 +294,19 @@ fn route(method: &str, parts: &[&str], body: &[u8]) -> Result<Option<Action>> {
         ("GET", ["subjects", _, "metadata"]) => Action::GetByMetadata,
         ("GET", ["subjects", _, "versions"]) => Action::ListVersions,
         ("POST", ["subjects", _, "versions"]) => Action::Register(offer(body)?),
-        ("GET", ["subjects", _, "versions", it]) => Action::GetVersion(which(it)?, Shape::Object),
-        ("GET", ["subjects", _, "versions", it, "schema"]) => {
-            Action::GetVersion(which(it)?, Shape::Text)
+        ("GET", ["subjects", _, "versions", it]) => {
+            Action::GetVersion(parse_selector(it)?, Shape::Object)
         }
-        ("GET", ["subjects", _, "versions", it, "referencedby"]) => Action::Referrers(which(it)?),
-        ("DELETE", ["subjects", _, "versions", it]) => Action::DeleteVersion(which(it)?),
+        ("GET", ["subjects", _, "versions", it, "schema"]) => {
+            Action::GetVersion(parse_selector(it)?, Shape::Text)
+        }
+        ("GET", ["subjects", _, "versions", it, "referencedby"]) => {
+            Action::Referrers(parse_selector(it)?)
+        }
+        ("DELETE", ["subjects", _, "versions", it]) => Action::DeleteVersion(parse_selector(it)?),
         ("POST", ["compatibility", "subjects", _, "versions"]) => Action::Check(None, offer(body)?),
         ("POST", ["compatibility", "subjects", _, "versions", it]) => {
-            Action::Check(Some(which(it)?), offer(body)?)
+            Action::Check(Some(parse_selector(it)?), offer(body)?)
         }
         (_, [kind @ ("config" | "mode")] | [kind @ ("config" | "mode"), _]) => {
             let kind = if *kind == "mode" {
@@ -312,7 +316,7 @@ fn route(method: &str, parts: &[&str], body: &[u8]) -> Result<Option<Action>> {
             };
             match method {
                 "GET" => Action::GetSetting(kind),
-                "PUT" => Action::PutSetting(kind, settings::checked(kind, &json(body)?)?),
+                "PUT" => Action::PutSetting(kind, settings::parse_setting(kind, &json(body)?)?),
                 "DELETE" => Action::DeleteSetting(kind),
                 _ => return Ok(None),
             }
@@ -336,10 +340,10 @@ fn subject(name: &str) -> Result<String> {
     Ok(name.to_owned())
 }
 
-fn which(text: &str) -> Result<Which> {
+fn parse_selector(text: &str) -> Result<VersionSelector> {
     match text.parse() {
-        Ok(number @ 1..) => Ok(Which::Number(number)),
-        _ if text == "-1" || text.eq_ignore_ascii_case("latest") => Ok(Which::Latest),
+        Ok(number @ 1..) => Ok(VersionSelector::Number(number)),
+        _ if text == "-1" || text.eq_ignore_ascii_case("latest") => Ok(VersionSelector::Latest),
         // Clients match Confluent's wording.
         _ => Err(Code::InvalidVersion.because(format!(
             "The specified version '{text}' is not a valid version id. Allowed values are between \

@@ -7,7 +7,7 @@ mod register;
 mod resolve;
 pub(crate) mod settings;
 
-use crate::call::{Action, Call, Query, Which};
+use crate::call::{Action, Call, Query, VersionSelector};
 use crate::entry::Entry;
 use crate::reply::{Code, Refusal, Reply, Result, unsupported};
 use crate::state::{Registry, Version};
@@ -35,7 +35,7 @@ pub(crate) struct Case<'a> {
     /// Whether the caller may describe a subject.
     pub(crate) sees: &'a dyn Fn(&str) -> bool,
     /// A new schema gets the id after this one.
-    pub(crate) used_up: i32,
+    pub(crate) highest_used_id: i32,
     /// Why the topic cannot be written, whatever the mode is.
     pub(crate) read_only: Option<String>,
 }
@@ -59,7 +59,7 @@ impl<'a> Case<'a> {
         let reply = match &self.call.action {
             Action::Register(offer) => return self.register(offer),
             Action::DeleteSubject => return self.delete_subject(),
-            Action::DeleteVersion(which) => return self.delete_version(*which),
+            Action::DeleteVersion(selector) => return self.delete_version(*selector),
             Action::PutSetting(kind, fields) => return self.put_setting(*kind, fields),
             Action::DeleteSetting(kind) => return self.delete_setting(*kind),
             Action::GetSetting(kind) => self.get_setting(*kind),
@@ -75,13 +75,13 @@ impl<'a> Case<'a> {
             Action::VersionsOfId(id) => self.versions_of(*id),
             Action::IdsOfGuid(id) => self.ids_of(*id),
             Action::Validate(id) => self.validate(*id),
-            Action::GetVersion(which, shape) => {
-                self.show(self.find(*which, self.query().flag("deleted"))?, *shape)
+            Action::GetVersion(selector, shape) => {
+                self.show(self.find(*selector, self.query().flag("deleted"))?, *shape)
             }
             Action::GetByMetadata => self.get_by_metadata(),
-            Action::Referrers(which) => self.referrers(*which),
+            Action::Referrers(selector) => self.referrers(*selector),
             Action::LookUp(offer) => self.look_up(offer),
-            Action::Check(which, offer) => self.check(*which, offer),
+            Action::Check(selector, offer) => self.check(*selector, offer),
         };
         reply.map(Decision::from)
     }
@@ -106,12 +106,12 @@ impl<'a> Case<'a> {
         Code::UnknownSubject.because(format!("Subject '{}' not found.", self.subject()))
     }
 
-    fn find(&self, which: Which, with_deleted: bool) -> Result<&'a Version> {
+    fn find(&self, selector: VersionSelector, with_deleted: bool) -> Result<&'a Version> {
         let latest = self
             .versions(with_deleted)
             .next_back()
             .ok_or_else(|| self.unknown_subject())?;
-        let Which::Number(number) = which else {
+        let VersionSelector::Number(number) = selector else {
             return Ok(self.versions(false).next_back().unwrap_or(latest));
         };
         let found = self

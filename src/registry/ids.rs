@@ -26,21 +26,21 @@ pub(crate) struct Ids {
 }
 
 impl Ids {
-    pub(crate) fn note(&mut self, id: i32) {
+    pub(crate) fn mark_used(&mut self, id: i32) {
         self.highest = self.highest.max(id);
     }
 
-    pub(crate) fn recorded(&mut self, highest: i32, leader_epoch: i32) {
-        self.note(highest);
+    pub(crate) fn mark_recorded(&mut self, highest: i32, leader_epoch: i32) {
+        self.mark_used(highest);
         (self.recorded_in, self.is_doubtful) = (Some(leader_epoch), false);
     }
 
-    pub(crate) fn doubt(&mut self) {
+    pub(crate) fn mark_doubtful(&mut self) {
         self.is_doubtful = true;
     }
 
     /// The highest id that a client may have been given.
-    pub(crate) fn used_up(&self, image: &MetadataImage, now: WallMillis) -> i32 {
+    pub(crate) fn highest_used_id(&self, image: &MetadataImage, now: WallMillis) -> i32 {
         if !self.is_doubtful && !self.may_have_forked(image) {
             return self.highest;
         }

@@ -58,7 +58,7 @@ impl Request {
             registry: &Registry::default(),
             call: &self.call,
             sees: &*self.sees,
-            used_up: 0,
+            highest_used_id: 0,
             read_only,
         };
         match case.decide() {
@@ -138,18 +138,18 @@ fn batch_of(records: &[(String, Option<String>)], timestamp: WallMillis) -> Opti
 
 impl RegistryMachine {
     fn decide(&self, cx: &Cx<'_>, request: &Request) -> Result<Decision> {
-        let used_up = self.registry.ids.used_up(cx.image, cx.wall);
+        let highest_used_id = self.registry.ids.highest_used_id(cx.image, cx.wall);
         let case = Case {
             registry: &self.registry,
             call: &request.call,
             sees: &*request.sees,
-            used_up,
+            highest_used_id,
             read_only: why_read_only(cx.image),
         };
         let mut decision = case.decide()?;
         let ids = decision.entries.iter().map(|entry| match entry {
-            Entry::Version(_, _, Some(it)) => it.id.max(used_up),
-            _ => used_up,
+            Entry::Version(_, _, Some(it)) => it.id.max(highest_used_id),
+            _ => highest_used_id,
         });
         // G2: compaction may remove every other record that has the highest id.
         decision.entries.extend(ids.max().map(Entry::HighestId));
@@ -160,7 +160,7 @@ impl RegistryMachine {
         self.outputs.push(Output::Answer(ask, reply));
     }
 
-    fn ask(&mut self, cx: &Cx<'_>, ask: AskId, request: Request) {
+    fn on_request(&mut self, cx: &Cx<'_>, ask: AskId, request: Request) {
         if request.call.change().is_none() {
             let reply = self
                 .decide(cx, &request)
@@ -181,10 +181,10 @@ impl RegistryMachine {
         }
     }
 
-    fn committed(&mut self, cx: &Cx<'_>, high_watermark: Offset) {
+    fn on_high_watermark(&mut self, cx: &Cx<'_>, high_watermark: Offset) {
         // The last records were lost, and an operator has accepted that.
         if self.replayed_end < high_watermark {
-            self.registry.ids.doubt();
+            self.registry.ids.mark_doubtful();
         }
         for (ask, reply) in self
             .uncommitted
@@ -197,16 +197,17 @@ impl RegistryMachine {
         while self.uncommitted.last().is_none()
             && let Some((until, ask, request)) = self.waiting.pop_front()
         {
-            if let Err(refusal) = self.change(cx, (until, ask), &request) {
+            if let Err(refusal) = self.start_change(cx, until, ask, &request) {
                 self.answer(ask, refusal.into());
             }
         }
     }
 
-    fn change(
+    fn start_change(
         &mut self,
         cx: &Cx<'_>,
-        (until, ask): (MonoMillis, AskId),
+        until: MonoMillis,
+        ask: AskId,
         request: &Request,
     ) -> Result<()> {
         let Decision { entries, reply } = self.decide(cx, request)?;
@@ -234,7 +235,7 @@ impl RegistryMachine {
         Ok(())
     }
 
-    fn give_up(&mut self, now: MonoMillis) {
+    fn answer_overdue(&mut self, now: MonoMillis) {
         for (ask, _) in self.uncommitted.overdue(now) {
             self.answer(ask, unconfirmed());
         }
@@ -278,10 +279,10 @@ impl Machine for RegistryMachine {
 
     fn handle(&mut self, cx: &Cx<'_>, event: Event<Request>) {
         match event {
-            Event::Ask(ask, request) => self.ask(cx, ask, request),
+            Event::Ask(ask, request) => self.on_request(cx, ask, request),
             Event::Appended(batch, end) => self.uncommitted.appended(batch, end),
-            Event::Committed(high_watermark) => self.committed(cx, high_watermark),
-            Event::Tick => self.give_up(cx.now),
+            Event::Committed(high_watermark) => self.on_high_watermark(cx, high_watermark),
+            Event::Tick => self.answer_overdue(cx.now),
             Event::Metadata(_) | Event::Refused(..) => {}
         }
     }
@@ -305,7 +306,7 @@ impl Machine for RegistryMachine {
     /// Only a call that has changed nothing is left for the runtime to refuse, so a broker can repeat every refused call.
     fn end(mut self) -> Vec<(AskId, Reply)> {
         if let Some(deadline) = self.uncommitted.next_deadline() {
-            self.give_up(deadline);
+            self.answer_overdue(deadline);
         }
         let answers = self.outputs.into_iter().filter_map(|output| match output {
             Output::Answer(ask, reply) => Some((ask, reply)),

@@ -135,7 +135,7 @@ impl Registry {
         }
         // `ottla log repair --skip-lost` puts an empty batch in the place of lost records.
         if batch.header().record_count() == 0 {
-            self.ids.doubt();
+            self.ids.mark_doubtful();
         }
         let leader_epoch = batch.header().leader_epoch().map_or(0, LeaderEpoch::get);
         for record in &batch.records(BATCH_BYTES_MAX)? {
@@ -149,7 +149,7 @@ impl Registry {
                     self.apply(entry, leader_epoch);
                 }
                 Err(reason) if record.value.is_some() => {
-                    self.ids.doubt();
+                    self.ids.mark_doubtful();
                     if self.unusable.len() < UNUSABLE_MAX {
                         self.unusable
                             .insert(checksum, format!("offset {}: {reason:.200}", record.offset));
@@ -216,7 +216,7 @@ impl Registry {
                     self.remove(&subject, number);
                 }
             }
-            Entry::HighestId(id) => self.ids.recorded(id, leader_epoch),
+            Entry::HighestId(id) => self.ids.mark_recorded(id, leader_epoch),
             Entry::RetiredId(id, digest) => {
                 self.ids.retired.insert(id, digest);
             }
@@ -234,7 +234,7 @@ impl Registry {
             is_deleted,
         }: Registration,
     ) {
-        self.ids.note(id);
+        self.ids.mark_used(id);
         let known = self.with_number(id).next().map(|it| it.schema.clone());
         if known.as_ref().is_some_and(|it| it.content != content) {
             self.ambiguous.insert(id);

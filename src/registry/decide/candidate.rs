@@ -17,7 +17,7 @@ use crate::reply::{Refusal, Result};
 use crate::state::{Stored, Version};
 
 /// A valid offer.
-pub(super) struct Valid {
+pub(super) struct ValidOffer {
     /// The form in which it would be stored.
     pub(super) content: Content,
     pub(super) flaw: Option<SchemaError>,
@@ -25,7 +25,7 @@ pub(super) struct Valid {
     checksums: Checksums,
 }
 
-impl Valid {
+impl ValidOffer {
     pub(super) fn paired_with(&self, case: &Case<'_>, stored: &Arc<Stored>) -> Result<Pair> {
         Ok(Pair {
             new: self.source.clone(),
@@ -79,7 +79,7 @@ impl References {
     }
 }
 
-fn judge(likeness: Likeness, references: References, normalizes: bool) -> Match {
+fn classify_match(likeness: Likeness, references: References, normalizes: bool) -> Match {
     let has_same_text = match references {
         References::Inlined => likeness.spelling >= Spelling::Expanded,
         _ if normalizes => likeness.spelling >= Spelling::Normalized,
@@ -110,7 +110,7 @@ pub(super) struct Candidate<'a> {
     /// The offer's content, with numbers in the references to latest versions.
     pub(super) content: Content,
     normalizes: bool,
-    valid: OnceCell<Result<Valid>>,
+    valid: OnceCell<Result<ValidOffer>>,
 }
 
 impl<'a> Candidate<'a> {
@@ -133,7 +133,7 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    fn validate(&self) -> Result<Valid> {
+    fn validate(&self) -> Result<ValidOffer> {
         let source = self.case.offered_source(&self.content)?;
         let description = self.case.describe(source.clone())?;
         let mut content = self.content.clone();
@@ -143,7 +143,7 @@ impl<'a> Candidate<'a> {
         } else {
             content.text = description.canonical.clone();
         }
-        Ok(Valid {
+        Ok(ValidOffer {
             content,
             flaw: description.flaw.clone(),
             source,
@@ -151,7 +151,7 @@ impl<'a> Candidate<'a> {
         })
     }
 
-    pub(super) fn valid(&self) -> Result<&Valid> {
+    pub(super) fn valid(&self) -> Result<&ValidOffer> {
         let valid = self.valid.get_or_init(|| self.validate());
         valid.as_ref().map_err(Refusal::clone)
     }
@@ -168,7 +168,7 @@ impl<'a> Candidate<'a> {
             let pair = new.paired_with(self.case, stored).ok()?;
             let cache = &self.case.registry.cache;
             let likeness = self.case.call.notes.likeness(cache, pair, new.checksums)?;
-            Some(judge(likeness, references, self.normalizes))
+            Some(classify_match(likeness, references, self.normalizes))
         };
         judged().unwrap_or(Match::None)
     }
@@ -267,7 +267,11 @@ mod tests {
                 has_same_key,
                 has_same_indexes,
             };
-            assert_eq!(judge(likeness, references, normalizes), verdict, "{row:?}");
+            assert_eq!(
+                classify_match(likeness, references, normalizes),
+                verdict,
+                "{row:?}"
+            );
         }
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{Case, Decision};
-use crate::call::Which;
+use crate::call::VersionSelector;
 use crate::entry::{Entry, Registration, Setting};
 use crate::reply::{Code, Reply, Result};
 use crate::state::{Stored, Version};
@@ -37,9 +37,9 @@ impl Case<'_> {
         })
     }
 
-    pub(super) fn delete_version(&self, which: Which) -> Result<Decision> {
+    pub(super) fn delete_version(&self, selector: VersionSelector) -> Result<Decision> {
         let is_permanent = self.query().flag("permanent");
-        let version = self.find(which, true)?;
+        let version = self.find(selector, true)?;
         let (subject, number) = (self.subject(), version.number);
         match (is_permanent, version.is_deleted) {
             (true, false) => {

@@ -7,7 +7,7 @@ use ottla_schema::id::SchemaId;
 use serde_json::{Value, json};
 
 use super::Case;
-use crate::call::{Query, Shape, Which};
+use crate::call::{Query, Shape, VersionSelector};
 use crate::content::Content;
 use crate::reply::{Code, Reply, Result};
 use crate::state::Version;
@@ -87,7 +87,7 @@ impl<'a> Case<'a> {
 
     pub(super) fn list_versions(&self) -> Result<Reply> {
         let negates = self.query().flag("deletedAsNegative");
-        self.find(Which::Latest, negates || self.query().shows(true))?;
+        self.find(VersionSelector::Latest, negates || self.query().shows(true))?;
         let shown = self
             .versions(true)
             .filter(|it| negates || self.query().shows(it.is_deleted));
@@ -101,7 +101,7 @@ impl<'a> Case<'a> {
     }
 
     /// The versions with an id that the caller may see. There is at least one.
-    fn uses(&self, id: SchemaId) -> Result<impl Iterator<Item = &'a Version>> {
+    fn visible_versions_with_id(&self, id: SchemaId) -> Result<impl Iterator<Item = &'a Version>> {
         let mut visible = self
             .registry
             .with_id(id)
@@ -121,7 +121,7 @@ impl<'a> Case<'a> {
     pub(super) fn get_by_id(&self, id: SchemaId, shape: Shape) -> Result<Reply> {
         let is_ambiguous = matches!(id, SchemaId::Number(id) if self.registry.is_ambiguous(id));
         let found = self
-            .uses(id)?
+            .visible_versions_with_id(id)?
             .find(|it| !is_ambiguous || Some(&*it.subject) == self.query().text("subject"));
         let schema = &found
             .ok_or_else(|| {
@@ -133,7 +133,7 @@ impl<'a> Case<'a> {
             .schema;
         let mut object = json!({ "guid": schema.guid.to_string() });
         if self.query().flag("fetchMaxId") {
-            object["maxId"] = self.used_up.into();
+            object["maxId"] = self.highest_used_id.into();
         }
         self.present(object, &schema.content, shape)
     }
@@ -141,7 +141,7 @@ impl<'a> Case<'a> {
     pub(super) fn subjects_of(&self, id: SchemaId) -> Result<Reply> {
         let mut last = None;
         let shown = self
-            .uses(id)?
+            .visible_versions_with_id(id)?
             .filter(|it| self.query().shows(it.is_deleted))
             .map(|it| &*it.subject);
         self.query().list(
@@ -153,14 +153,17 @@ impl<'a> Case<'a> {
 
     pub(super) fn versions_of(&self, id: SchemaId) -> Result<Reply> {
         let shown = self
-            .uses(id)?
+            .visible_versions_with_id(id)?
             .filter(|it| self.query().shows(it.is_deleted));
         self.query()
             .list(&mut shown.map(|it| json!({ "subject": &*it.subject, "version": it.number })))
     }
 
     pub(super) fn ids_of(&self, guid: SchemaId) -> Result<Reply> {
-        let ids: BTreeSet<_> = self.uses(guid)?.map(|it| it.schema.id).collect();
+        let ids: BTreeSet<_> = self
+            .visible_versions_with_id(guid)?
+            .map(|it| it.schema.id)
+            .collect();
         self.query().list(
             &mut ids
                 .into_iter()
@@ -170,7 +173,7 @@ impl<'a> Case<'a> {
 
     /// Succeeds if the id is in the subject of the query. Without one, the subject is a prefix and the name of one of the schema's records.
     pub(super) fn validate(&self, id: SchemaId) -> Result<Reply> {
-        let first = self.uses(id)?.next();
+        let first = self.visible_versions_with_id(id)?.next();
         let subjects = match (self.query().text("subject"), first) {
             (None, Some(it)) => {
                 let prefix = self.query().text("subjectPrefix").unwrap_or_default();
@@ -208,7 +211,7 @@ impl<'a> Case<'a> {
 
     pub(super) fn get_by_metadata(&self) -> Result<Reply> {
         let with_deleted = self.query().flag("deleted");
-        self.find(Which::Latest, with_deleted)?;
+        self.find(VersionSelector::Latest, with_deleted)?;
         let has_all = |properties: &Value| {
             self.query()
                 .all("key")
@@ -228,8 +231,8 @@ impl<'a> Case<'a> {
         )
     }
 
-    pub(super) fn referrers(&self, which: Which) -> Result<Reply> {
-        let all = self.registry.referrers(self.find(which, true)?);
+    pub(super) fn referrers(&self, selector: VersionSelector) -> Result<Reply> {
+        let all = self.registry.referrers(self.find(selector, true)?);
         let ids: BTreeSet<_> = all
             .filter(|it| self.query().shows(it.is_deleted) && (self.sees)(&it.subject))
             .map(|it| it.schema.id)

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::candidate::{Candidate, Match, Wanted};
 use super::{Case, Decision};
 use crate::annotations::Annotations;
-use crate::call::{Offer, Shape, Which};
+use crate::call::{Offer, Shape, VersionSelector};
 use crate::content::Content;
 use crate::entry::{Entry, Registration};
 use crate::parsing::{Conflicts, Direction};
@@ -30,7 +30,7 @@ fn reasons(conflicts: &Conflicts, number: i32) -> Vec<String> {
 
 impl Case<'_> {
     /// A version without metadata or rules keeps those of the latest one. Clients encrypt fields by these rules.
-    fn inherited(&self, own: &Annotations) -> Annotations {
+    fn inherited_annotations(&self, own: &Annotations) -> Annotations {
         let mut all = own.clone();
         if let Some(latest) = self.versions(false).next_back() {
             all.inherit(&latest.schema.content.annotations);
@@ -40,10 +40,10 @@ impl Case<'_> {
 
     pub(super) fn look_up(&self, offer: &Offer) -> Result<Reply> {
         let with_deleted = self.query().flag("deleted");
-        self.find(Which::Latest, with_deleted)?;
+        self.find(VersionSelector::Latest, with_deleted)?;
         let new = Candidate::new(self, offer);
         let own = &offer.content.annotations;
-        let inherited = self.inherited(own);
+        let inherited = self.inherited_annotations(own);
         let choices = [own, &inherited].map(|annotations| Wanted {
             annotations,
             label: own.version(),
@@ -55,12 +55,12 @@ impl Case<'_> {
         Err(Code::UnknownSchema.because("Schema not found."))
     }
 
-    pub(super) fn check(&self, which: Option<Which>, offer: &Offer) -> Result<Reply> {
-        let earlier: Vec<_> = match which {
+    pub(super) fn check(&self, selector: Option<VersionSelector>, offer: &Offer) -> Result<Reply> {
+        let earlier: Vec<_> = match selector {
             None => self.versions(false).collect(),
-            Some(Which::Latest) => self.versions(false).next_back().into_iter().collect(),
-            Some(which) => vec![
-                self.find(which, false)
+            Some(VersionSelector::Latest) => self.versions(false).next_back().into_iter().collect(),
+            Some(selector) => vec![
+                self.find(selector, false)
                     .map_err(|it| Code::UnknownVersion.because(it.message))?,
             ],
         };
@@ -118,7 +118,7 @@ impl Case<'_> {
     pub(super) fn register(&self, offer: &Offer) -> Result<Decision> {
         let new = Candidate::new(self, offer);
         let own = &offer.content.annotations;
-        let inherited = self.inherited(own);
+        let inherited = self.inherited_annotations(own);
         let is_import = self.mode() == "IMPORT";
         let next = self
             .versions(true)
@@ -139,7 +139,7 @@ impl Case<'_> {
         if let Some(known) = new.find(&choices, Match::KeyAndIndexes, false)? {
             return self.show(known, Shape::Object).map(Decision::from);
         }
-        let mut content = self.storable(&new)?;
+        let mut content = self.storable_content(&new)?;
         self.check_writable()?;
         self.check_room()?;
         let number = offer.version.or(next).ok_or_else(|| {
@@ -174,7 +174,7 @@ impl Case<'_> {
 
     /// The offer in the form in which it is stored. A schema that another registry has accepted can go into further subjects, even if
     /// ottla cannot parse it.
-    fn storable(&self, new: &Candidate<'_>) -> Result<Content> {
+    fn storable_content(&self, new: &Candidate<'_>) -> Result<Content> {
         let refusal = match new.valid() {
             Ok(valid) => return Ok(valid.content.clone()),
             Err(refusal) => refusal,
@@ -255,7 +255,7 @@ impl Case<'_> {
 
     fn assign(&self, content: Content) -> Result<Registration> {
         let (guid, known) = self.identify(&content);
-        let id = known.or_else(|| self.used_up.checked_add(1));
+        let id = known.or_else(|| self.highest_used_id.checked_add(1));
         let id = id.ok_or_else(|| {
             not_permitted(
                 "The registry has used up its ids: choose a free one in the mode IMPORT."

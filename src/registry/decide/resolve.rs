@@ -27,21 +27,21 @@ impl Case<'_> {
 }
 
 fn source(registry: &Registry, sees: &dyn Fn(&str) -> bool, content: &Content) -> Result<Source> {
-    let mut closure = Closure {
+    let mut collector = ImportCollector {
         registry,
         sees,
         names: Vec::new(),
         imports: Vec::new(),
     };
-    closure.add(content)?;
+    collector.add(content)?;
     Ok(Source {
         format: content.format,
         text: content.text.clone(),
-        imports: closure.imports,
+        imports: collector.imports,
     })
 }
 
-struct Closure<'a> {
+struct ImportCollector<'a> {
     registry: &'a Registry,
     sees: &'a dyn Fn(&str) -> bool,
     /// The names that have been met. Their number bounds the recursion, even if another registry has stored a cycle.
@@ -49,7 +49,7 @@ struct Closure<'a> {
     imports: Vec<(String, Arc<str>)>,
 }
 
-impl<'a> Closure<'a> {
+impl<'a> ImportCollector<'a> {
     fn add(&mut self, content: &'a Content) -> Result<()> {
         for Reference {
             name,

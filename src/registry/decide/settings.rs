@@ -40,7 +40,7 @@ fn one_of(value: &Value, words: &[&str]) -> Option<Value> {
 }
 
 /// Checks the body of a PUT, and returns its fields as they are stored.
-pub(crate) fn checked(kind: Setting, body: &Value) -> Result<Value> {
+pub(crate) fn parse_setting(kind: Setting, body: &Value) -> Result<Value> {
     if kind == Setting::Mode {
         let mode = one_of(&body["mode"], MODES).ok_or_else(|| {
             Code::InvalidMode.because(format!(
@@ -82,13 +82,13 @@ pub(crate) fn checked(kind: Setting, body: &Value) -> Result<Value> {
 }
 
 impl<'a> Case<'a> {
-    fn own(&self, kind: Setting) -> Option<&'a Value> {
+    fn own_setting(&self, kind: Setting) -> Option<&'a Value> {
         self.registry.setting(kind, self.call.subject())
     }
 
     fn field(&self, kind: Setting, name: &str) -> &'a Value {
         let mut layers = self
-            .own(kind)
+            .own_setting(kind)
             .into_iter()
             .chain(self.registry.setting(kind, None));
         layers.find_map(|it| it.get(name)).unwrap_or(&Value::Null)
@@ -161,7 +161,7 @@ impl<'a> Case<'a> {
 
     fn effective(&self, kind: Setting) -> Reply {
         let mut value = self
-            .own(kind)
+            .own_setting(kind)
             .or_else(|| self.registry.setting(kind, None))
             .cloned()
             .unwrap_or_else(|| json!({}));
@@ -173,7 +173,7 @@ impl<'a> Case<'a> {
     }
 
     pub(super) fn get_setting(&self, kind: Setting) -> Result<Reply> {
-        match (self.call.subject(), self.own(kind)) {
+        match (self.call.subject(), self.own_setting(kind)) {
             (Some(subject), None) if !self.query().flag("defaultToGlobal") => {
                 let (code, what) = if kind == Setting::Mode {
                     (Code::NoMode, "mode")
@@ -191,7 +191,7 @@ impl<'a> Case<'a> {
             Setting::Config => self.check_writable()?,
             Setting::Mode => self.check_topic()?,
         }
-        let entry = (self.own(kind) != value.as_ref())
+        let entry = (self.own_setting(kind) != value.as_ref())
             .then(|| Entry::Setting(kind, self.call.subject.clone(), value));
         Ok(Decision {
             entries: entry.into_iter().collect(),
@@ -201,7 +201,7 @@ impl<'a> Case<'a> {
 
     pub(super) fn put_setting(&self, kind: Setting, fields: &Value) -> Result<Decision> {
         self.check_topic()?;
-        if self.own(kind).is_none() {
+        if self.own_setting(kind).is_none() {
             self.check_room()?;
         }
         let has_schemas = || match self.call.subject() {
@@ -223,7 +223,7 @@ impl<'a> Case<'a> {
             ));
         }
         let (mut value, mut echo) = (
-            self.own(kind).cloned().unwrap_or_else(|| json!({})),
+            self.own_setting(kind).cloned().unwrap_or_else(|| json!({})),
             json!({}),
         );
         // Karapace needs a level in every value. A subject's cannot get one, because it would stop following the registry's.
@@ -238,7 +238,7 @@ impl<'a> Case<'a> {
     }
 
     pub(super) fn delete_setting(&self, kind: Setting) -> Result<Decision> {
-        if self.call.subject.is_some() && self.own(kind).is_none() {
+        if self.call.subject.is_some() && self.own_setting(kind).is_none() {
             return Err(self.unknown_subject());
         }
         self.store(kind, None, self.effective(kind))
