@@ -52,7 +52,7 @@ impl Comparison {
         self.spend(1 + text.len() / 32)
     }
 
-    pub(crate) fn reject(&mut self, reason: &str) {
+    pub(crate) fn add_reason(&mut self, reason: &str) {
         let path = if self.path.is_empty() {
             "/"
         } else {

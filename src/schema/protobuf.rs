@@ -31,7 +31,7 @@ use prost::Message as _;
 use prost_reflect::{DescriptorPool, FileDescriptor, MessageDescriptor};
 
 pub(crate) use self::encode::Forms;
-use self::names::{Names, Sort};
+use self::names::{DeclarationKind, Names};
 use self::print::Style;
 pub use self::raw::decode_raw_protobuf;
 use self::tree::{Field, File, Label};
@@ -134,7 +134,7 @@ impl Protobuf {
     /// The message with this full name, which has a leading dot, and its file.
     fn message(&self, full_name: &str) -> Option<(&File, &tree::Message)> {
         let declared = self.names.get(full_name);
-        let declared = declared.filter(|it| Sort::MESSAGES.contains(&it.sort))?;
+        let declared = declared.filter(|it| DeclarationKind::MESSAGES.contains(&it.kind))?;
         let file = &self.files[declared.file];
         // The path alternates between the number of a list and a position in that list.
         let positions = declared.path.iter().skip(1).step_by(2);
@@ -145,9 +145,9 @@ impl Protobuf {
 
     /// The entry type, if the field is a map.
     fn map_entry(&self, field: &Field) -> Option<&tree::Message> {
-        let sort = self.names.get(&field.type_name)?.sort;
+        let kind = self.names.get(&field.type_name)?.kind;
         let (_, entry) = self.message(&field.type_name)?;
-        (sort == Sort::MapEntry && field.label() == Label::Repeated).then_some(entry)
+        (kind == DeclarationKind::MapEntry && field.label() == Label::Repeated).then_some(entry)
     }
 
     /// Builds the pool when it is first needed.

@@ -53,7 +53,7 @@ impl Sides<'_> {
                     }
                 }
                 (Kind::Union(branches), _) => self.union(check, branches, written),
-                _ if !corresponds(reader, writer) => check.reject(&format!(
+                _ if !corresponds(reader, writer) => check.add_reason(&format!(
                     "the reader's {} cannot read the writer's {}",
                     describe(reader),
                     describe(writer)
@@ -64,7 +64,7 @@ impl Sides<'_> {
                 (Kind::Map(read), Kind::Map(written)) => {
                     check.at("values", |check| self.compare(check, *read, *written));
                 }
-                (Kind::Fixed(read), Kind::Fixed(written)) if read != written => check.reject(
+                (Kind::Fixed(read), Kind::Fixed(written)) if read != written => check.add_reason(
                     &format!("the reader's size is {read}, but the writer's is {written}"),
                 ),
                 (
@@ -76,7 +76,7 @@ impl Sides<'_> {
                 ) => {
                     for symbol in symbols {
                         if check.spend_on(symbol) && !read.contains(symbol) {
-                            check.reject(&format!(
+                            check.add_reason(&format!(
                                 "the reader's enum has neither the symbol {symbol} nor a default"
                             ));
                         }
@@ -104,7 +104,7 @@ impl Sides<'_> {
             .filter(|&branch| corresponds(&self.reader[branch], writer))
             .or_else(|| self.candidates(check, branches, writer).first().copied());
         let Some(likeliest) = likeliest else {
-            return check.reject(&format!(
+            return check.add_reason(&format!(
                 "the reader's union has no branch for the writer's {}",
                 describe(writer)
             ));
@@ -167,16 +167,18 @@ impl Sides<'_> {
         match (sources.next(), sources.next()) {
             (Some(source), None) => self.compare(check, field.id, source.id),
             (Some(_), Some(_)) => {
-                check.reject("the name and aliases match several of the writer's fields");
+                check.add_reason("the name and aliases match several of the writer's fields");
             }
             (None, _) if defaults::is_usable(self.reader, field, check) => {}
-            (None, _) if field.default.is_some() => check.reject(&format!(
+            (None, _) if field.default.is_some() => check.add_reason(&format!(
                 "the writer lacks this field, and the reader's default does not fit its type {}; \
                 correct the default or the type",
                 self.reader[field.id].name
             )),
             (None, _) => {
-                check.reject("the writer lacks this field, and the reader has no default for it");
+                check.add_reason(
+                    "the writer lacks this field, and the reader has no default for it",
+                );
             }
         }
     }

@@ -32,15 +32,15 @@ fn java_double(text: &str) -> Option<f64> {
 
 /// Whether a reader can fill the field from its default.
 pub(super) fn is_usable(types: &[Type], field: &Field, check: &mut Comparison) -> bool {
-    Fitting { types, check }.field(field, 0)
+    DefaultChecker { types, check }.field(field, 0)
 }
 
-struct Fitting<'a> {
+struct DefaultChecker<'a> {
     types: &'a [Type],
     check: &'a mut Comparison,
 }
 
-impl Fitting<'_> {
+impl DefaultChecker<'_> {
     fn field(&mut self, field: &Field, depth: usize) -> bool {
         match (&self.types[field.id].kind, &field.default) {
             (_, None) => false,

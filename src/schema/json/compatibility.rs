@@ -26,7 +26,7 @@ impl JsonSchema {
             match self.patterns.is_match(pattern, name) {
                 Ok(true) => return self.follow(id),
                 Ok(false) => {}
-                Err(reason) => check.reject(&reason),
+                Err(reason) => check.add_reason(&reason),
             }
         }
         // Confluent treats an object with patterns as closed to other names.
@@ -69,14 +69,14 @@ impl Sides<'_> {
             {
                 check.unless(
                     |check| self.one_branch_suffices(check, read, written),
-                    |check| self.branches(check, (*new, readers), (*old, writers)),
+                    |check| self.branches(check, *new, readers, *old, writers),
                 );
             }
             _ if self.one_branch_suffices(check, read, written) => {}
             (Rule::Enum(read), Rule::Enum(written)) => {
                 for value in written {
                     if check.spend_on(value) && !read.contains(value) {
-                        check.reject(&format!("the reader does not allow the value {value}"));
+                        check.add_reason(&format!("the reader does not allow the value {value}"));
                     }
                 }
             }
@@ -87,7 +87,7 @@ impl Sides<'_> {
                     negated: !self.negated,
                 };
                 if !swapped.passes(check, *written, *read) {
-                    check.reject("the reader's \"not\" excludes more than the writer's");
+                    check.add_reason("the reader's \"not\" excludes more than the writer's");
                 }
             }
             (Rule::Typed(reader), Rule::Typed(writer))
@@ -103,7 +103,7 @@ impl Sides<'_> {
             }
             _ if self.reader.connect_bytes.contains(&read)
                 && self.writer.connect_bytes.contains(&written) => {}
-            (reader, writer) => check.reject(&format!(
+            (reader, writer) => check.add_reason(&format!(
                 "the reader allows {}, but the writer allows {}",
                 describe(reader),
                 describe(writer)
@@ -128,14 +128,16 @@ impl Sides<'_> {
     fn branches(
         &self,
         check: &mut Comparison,
-        (new, read): (Combination, &[usize]),
-        (old, written): (Combination, &[usize]),
+        new: Combination,
+        read: &[usize],
+        old: Combination,
+        written: &[usize],
     ) {
         if new == Combination::All && read.len() > written.len() {
-            return check.reject("the reader has more constraints than the writer");
+            return check.add_reason("the reader has more constraints than the writer");
         }
         if old != Combination::All && read.len() < written.len() {
-            return check.reject("the reader has fewer alternatives than the writer");
+            return check.add_reason("the reader has fewer alternatives than the writer");
         }
         let readers = Branches {
             schema: self.reader,
@@ -165,7 +167,7 @@ impl Sides<'_> {
             check.at(&format!("{}/{index}", old.keyword()), |check| {
                 // The branch at the same position usually shows the cause.
                 self.compare(check, read[index], written[index]);
-                check.reject("this branch has no compatible counterpart of its own");
+                check.add_reason("this branch has no compatible counterpart of its own");
             });
         }
     }
@@ -188,8 +190,9 @@ impl Sides<'_> {
             check.at(name, |check| {
                 if !reader.properties.contains_key(name) {
                     match self.reader.undeclared(check, reader, name) {
-                        NEVER if self.writer.follow(written) != NEVER => check
-                            .reject("the reader lacks this property and allows no additional ones"),
+                        NEVER if self.writer.follow(written) != NEVER => check.add_reason(
+                            "the reader lacks this property and allows no additional ones",
+                        ),
                         read => self.compare(check, read, written),
                     }
                 }
@@ -209,7 +212,7 @@ impl Sides<'_> {
                 let known = writer.dependent_required.get(name);
                 for other in needed {
                     if check.spend_on(other) && !known.is_some_and(|known| known.contains(other)) {
-                        check.reject(&format!(
+                        check.add_reason(&format!(
                             "only the reader requires {other} with this property"
                         ));
                     }
@@ -233,7 +236,7 @@ impl Sides<'_> {
             .copied()
             .unwrap_or_else(|| self.writer.undeclared(check, writer, name))
         {
-            ANY if self.reader.follow(read) != ANY => check.reject(
+            ANY if self.reader.follow(read) != ANY => check.add_reason(
                 "only the reader declares this property, and the writer allows any value \
                 for it because its additionalProperties is not false",
             ),
@@ -243,7 +246,7 @@ impl Sides<'_> {
             && !writer.required.contains(name)
             && !self.reader.defaults.contains(&read)
         {
-            check.reject("only the reader requires this property, and it has no default");
+            check.add_reason("only the reader requires this property, and it has no default");
         }
     }
 }
@@ -253,11 +256,11 @@ fn constraints(check: &mut Comparison, reader: &Typed, writer: &Typed) {
         let (keyword, limit) = (bound.keyword, &bound.limit);
         match writer.bounds.iter().find(|other| other.keyword == keyword) {
             Some(other) if bound.position(&other.limit).is_le() => {}
-            Some(other) => check.reject(&format!(
+            Some(other) => check.add_reason(&format!(
                 "the reader's {keyword} is {limit}, but the writer's is {}",
                 other.limit
             )),
-            None => check.reject(&format!("only the reader has {keyword}")),
+            None => check.add_reason(&format!("only the reader has {keyword}")),
         }
     }
     if let Some(factor) = &reader.multiple_of
@@ -267,16 +270,16 @@ fn constraints(check: &mut Comparison, reader: &Typed, writer: &Typed) {
             .and_then(|written| written.is_multiple_of(factor))
             != Some(true)
     {
-        check.reject(&format!("only the reader requires a multiple of {factor}"));
+        check.add_reason(&format!("only the reader requires a multiple of {factor}"));
     }
     if let Some(pattern) = &reader.pattern
         && check.spend_on(pattern)
         && reader.pattern != writer.pattern
     {
-        check.reject(&format!("only the reader has the pattern {pattern}"));
+        check.add_reason(&format!("only the reader has the pattern {pattern}"));
     }
     if reader.unique && !writer.unique {
-        check.reject("only the reader has uniqueItems");
+        check.add_reason("only the reader has uniqueItems");
     }
 }
 

@@ -322,9 +322,9 @@ impl<'a> Parser<'a> {
         if let Some(names) = value.get("type") {
             parts.push(self.types(place, names)?);
         } else {
-            for keywords @ (name, bounds, others) in TYPES {
+            for (name, bounds, others) in TYPES {
                 if name != "integer" && bounds.iter().chain(others).any(|keyword| has(keyword)) {
-                    parts.push(self.typed(place, keywords)?);
+                    parts.push(self.typed(place, name, bounds)?);
                 }
             }
         }
@@ -370,12 +370,17 @@ impl<'a> Parser<'a> {
         let parts = TYPES
             .into_iter()
             .filter(|known| names.iter().any(|name| name == known.0))
-            .map(|known| self.typed(place, known))
+            .map(|(name, limits, _)| self.typed(place, name, limits))
             .collect::<Result<_, _>>()?;
         Ok(self.combine(Combination::Any, parts))
     }
 
-    fn typed(&mut self, place: &Place<'a>, (name, limits, _): Keywords) -> Result<Rule, Fault<'a>> {
+    fn typed(
+        &mut self,
+        place: &Place<'a>,
+        name: &'static str,
+        limits: &'static [&'static str],
+    ) -> Result<Rule, Fault<'a>> {
         let value = place.value;
         self.declarations
             .add(name)

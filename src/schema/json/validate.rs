@@ -252,7 +252,7 @@ impl Validator<'_> {
                         value,
                     )?;
                 }
-                counted(typed, "Length", text.chars().count())
+                count_bounds(typed, "Length", text.chars().count())
             }
             (name, _) => require(typed.implied, &format!("a value of type {name}"), value),
         }
@@ -309,9 +309,9 @@ impl Validator<'_> {
             {
                 return Err(RecordError::new("no item matches \"contains\""));
             }
-            counted(typed, "Contains", contained)?;
+            count_bounds(typed, "Contains", contained)?;
         }
-        counted(typed, "Items", items.len())
+        count_bounds(typed, "Items", items.len())
     }
 
     fn object(&mut self, typed: &Typed, members: &Map<String, Value>, whole: &Value) -> Checked {
@@ -337,7 +337,7 @@ impl Validator<'_> {
                 return Err(RecordError::new("this required property is missing").within(name));
             }
         }
-        counted(typed, "Properties", members.len())
+        count_bounds(typed, "Properties", members.len())
     }
 
     /// Returns whether any keyword has evaluated the property.
@@ -369,7 +369,7 @@ fn require(holds: bool, expected: &str, value: &Value) -> Checked {
 }
 
 /// Like [`bounds`], for a length or a count.
-fn counted(typed: &Typed, suffix: &str, count: usize) -> Checked {
+fn count_bounds(typed: &Typed, suffix: &str, count: usize) -> Checked {
     if typed.bounds.is_empty() {
         return Ok(());
     }

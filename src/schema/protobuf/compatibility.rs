@@ -25,7 +25,7 @@ impl Protobuf {
         let messages = written_file.declared_messages();
         Comparison::run(|check| {
             if read_file.package != written_file.package {
-                return check.reject(&format!(
+                return check.add_reason(&format!(
                     "the reader's package is {:?}, but the writer's is {:?}",
                     read_file.package, written_file.package
                 ));
@@ -41,7 +41,7 @@ impl Protobuf {
                 match Side::new(self, full_name) {
                     Some(read) if read.file.name == read_file.name => pending.push((read, written)),
                     _ => check.at(written.local_name(), |check| {
-                        check.reject("the reader does not have this message");
+                        check.add_reason("the reader does not have this message");
                     }),
                 }
             }
@@ -136,7 +136,7 @@ fn fields<'a>(
         for field in &one.by_number {
             check.at(&field.name, |check| {
                 if field.label() == Label::Required && other.get(field.number).is_none() {
-                    check.reject(&format!(
+                    check.add_reason(&format!(
                         "the {side} does not have the required field {}",
                         field.number
                     ));
@@ -154,7 +154,7 @@ fn fields<'a>(
                 reader.side.describe(read),
                 writer.side.describe(written)
             );
-            check.at(&read.name, |check| check.reject(&reason));
+            check.at(&read.name, |check| check.add_reason(&reason));
         }
     }
 }
@@ -223,7 +223,7 @@ fn oneofs(check: &mut Comparison, reader: &Fields<'_>, writer: &Fields<'_>) {
             && origins.any(|origin| origin.is_none() || origin != first)
         {
             check.at(name, |check| {
-                check.reject("the reader's oneof has fields that the writer can set together");
+                check.add_reason("the reader's oneof has fields that the writer can set together");
             });
         }
     }
@@ -235,7 +235,7 @@ fn oneofs(check: &mut Comparison, reader: &Fields<'_>, writer: &Fields<'_>) {
                     "the reader does not have field {} of the oneof {name}",
                     field.number
                 );
-                check.at(&field.name, |check| check.reject(&reason));
+                check.at(&field.name, |check| check.add_reason(&reason));
             }
         }
     }

@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::names::{Declared, Names, Sort};
+use super::names::{DeclarationKind, Declared, Names};
 use super::tree::{Enum, Field, File, Flag, Message, Type, camel_case};
 use super::walk::{Fault, Node, Place, change, walk};
 
@@ -101,20 +101,20 @@ impl Linker {
     fn declare(&mut self, file: &mut File) -> Option<Fault> {
         let mut flaw = None;
         change(file, &mut |place, node| {
-            let (name, sort) = match node {
-                Node::Message(it) if it.is_map_entry() => (&it.name, Sort::MapEntry),
-                Node::Message(it) => (&it.name, Sort::Message),
+            let (name, kind) = match node {
+                Node::Message(it) if it.is_map_entry() => (&it.name, DeclarationKind::MapEntry),
+                Node::Message(it) => (&it.name, DeclarationKind::Message),
                 Node::Enum(it) if Flag::ALLOW_ALIAS.get(it.options.as_ref()) == Some(true) => {
-                    (&it.name, Sort::EnumWithAliases)
+                    (&it.name, DeclarationKind::EnumWithAliases)
                 }
-                Node::Enum(it) => (&it.name, Sort::Enum),
-                Node::Extension(it) => (&it.name, Sort::Extension),
+                Node::Enum(it) => (&it.name, DeclarationKind::Enum),
+                Node::Extension(it) => (&it.name, DeclarationKind::Extension),
                 _ => return,
             };
             let declared = Declared {
                 file: self.files.len(),
                 path: place.path.clone(),
-                sort,
+                kind,
             };
             if !self.names.declare(place.full_name(name), declared) && flaw.is_none() {
                 let reason = format!("name '{}' is defined twice", &place.full_name(name)[1..]);
@@ -150,7 +150,7 @@ impl Resolver<'_> {
             Node::Field(field) => self.field(place, field)?,
             Node::Extension(field) => {
                 let extendee = field.extendee.get_or_insert_default();
-                self.resolve(place, 2, extendee, Sort::MESSAGES)?;
+                self.resolve(place, 2, extendee, DeclarationKind::MESSAGES)?;
                 if !self.extensions.insert((extendee.clone(), field.number)) && self.flaw.is_none()
                 {
                     let reason = "another extension of this message has the same number";
@@ -159,8 +159,8 @@ impl Resolver<'_> {
                 self.field(place, field)?;
             }
             Node::Method(method) => {
-                self.resolve(place, 2, &mut method.input, Sort::MESSAGES)?;
-                self.resolve(place, 3, &mut method.output, Sort::MESSAGES)?;
+                self.resolve(place, 2, &mut method.input, DeclarationKind::MESSAGES)?;
+                self.resolve(place, 3, &mut method.output, DeclarationKind::MESSAGES)?;
             }
             _ => {}
         }
@@ -174,9 +174,11 @@ impl Resolver<'_> {
         if field.type_name.is_empty() {
             return Ok(());
         }
-        match self.resolve(place, 6, &mut field.type_name, Sort::TYPES)? {
-            Some(Sort::Enum | Sort::EnumWithAliases) => field.set_kind(Type::Enum),
-            Some(Sort::MapEntry) if field.kind() == Type::Group => {
+        match self.resolve(place, 6, &mut field.type_name, DeclarationKind::TYPES)? {
+            Some(DeclarationKind::Enum | DeclarationKind::EnumWithAliases) => {
+                field.set_kind(Type::Enum)
+            }
+            Some(DeclarationKind::MapEntry) if field.kind() == Type::Group => {
                 return Err(place.fault(&[], "a group cannot be a map entry".to_owned()));
             }
             _ if field.kind() == Type::Group => {}
@@ -186,16 +188,16 @@ impl Resolver<'_> {
     }
 
     /// Replaces `name`, which is the part `tag` of the declaration, with the full name. A type that a missing import may declare
-    /// keeps its name, and has no sort.
+    /// keeps its name, and has no kind.
     fn resolve(
         &mut self,
         place: &Place,
         tag: i32,
         name: &mut String,
-        sorts: &[Sort],
-    ) -> Result<Option<Sort>, Fault> {
+        kinds: &[DeclarationKind],
+    ) -> Result<Option<DeclarationKind>, Fault> {
         let Linker { files, names, .. } = self.linker;
-        let Some((full_name, declared)) = names.resolve(files.len(), &place.scope, name, sorts)
+        let Some((full_name, declared)) = names.resolve(files.len(), &place.scope, name, kinds)
         else {
             let reason = format!("name '{name}' is not defined");
             let Some(import) = &self.missing_import else {
@@ -212,7 +214,7 @@ impl Resolver<'_> {
             self.flaw = Some(place.fault(&[tag], reason));
         }
         name.clone_from(full_name);
-        Ok(Some(declared.sort))
+        Ok(Some(declared.kind))
     }
 }
 

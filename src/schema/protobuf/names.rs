@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Sort {
+pub(super) enum DeclarationKind {
     Message,
     MapEntry,
     Enum,
@@ -11,7 +11,7 @@ pub(super) enum Sort {
     Extension,
 }
 
-impl Sort {
+impl DeclarationKind {
     pub(super) const MESSAGES: &[Self] = &[Self::Message, Self::MapEntry];
     pub(super) const TYPES: &[Self] = &[
         Self::Message,
@@ -26,7 +26,7 @@ pub(super) struct Declared {
     pub(super) file: usize,
     /// The path within the file, as in `SourceCodeInfo`.
     pub(super) path: Vec<i32>,
-    pub(super) sort: Sort,
+    pub(super) kind: DeclarationKind,
 }
 
 #[derive(Default)]
@@ -44,12 +44,12 @@ impl Names {
 
     /// Returns false if this replaces another type. An extension replaces nothing.
     pub(super) fn declare(&mut self, full_name: String, declared: Declared) -> bool {
-        if declared.sort == Sort::Extension {
+        if declared.kind == DeclarationKind::Extension {
             self.declared.entry(full_name).or_insert(declared);
             return true;
         }
         let replaced = self.declared.insert(full_name, declared);
-        replaced.is_none_or(|it| it.sort == Sort::Extension)
+        replaced.is_none_or(|it| it.kind == DeclarationKind::Extension)
     }
 
     pub(super) fn get(&self, full_name: &str) -> Option<&Declared> {
@@ -66,11 +66,11 @@ impl Names {
         file: usize,
         scope: &str,
         name: &str,
-        sorts: &[Sort],
+        kinds: &[DeclarationKind],
     ) -> Option<(&String, &Declared)> {
         let find = |full_name: &str| {
             let found = self.declared.get_key_value(full_name);
-            found.filter(|(_, declared)| sorts.contains(&declared.sort))
+            found.filter(|(_, declared)| kinds.contains(&declared.kind))
         };
         if name.starts_with('.') {
             return find(name);

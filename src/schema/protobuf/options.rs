@@ -11,7 +11,7 @@ use prost_reflect::{
 };
 
 use super::literal::{assignments, check_size};
-use super::names::Sort;
+use super::names::DeclarationKind;
 use super::tree::{Field, File, Options};
 use super::walk::{Fault, Node, walk};
 use super::{Protobuf, pool, undefined};
@@ -48,7 +48,7 @@ pub(super) fn interpret(file: &mut File, schema: &Protobuf) -> Result<(), Fault>
 /// If the default of `field` is a constant with aliases, the name under which records show it.
 fn usual_alias(field: &Field, schema: &Protobuf) -> Option<String> {
     let default = field.default_value.as_deref()?;
-    if schema.names.get(&field.type_name)?.sort != Sort::EnumWithAliases {
+    if schema.names.get(&field.type_name)?.kind != DeclarationKind::EnumWithAliases {
         return None;
     }
     let item = schema
@@ -114,7 +114,12 @@ impl Interpreter<'_> {
     /// The full name, without its leading dot.
     fn extension_name(&self, part: &NamePart) -> Option<&str> {
         let Protobuf { names, own, .. } = self.schema;
-        let (name, _) = names.resolve(*own, &self.scope, &part.name_part, &[Sort::Extension])?;
+        let (name, _) = names.resolve(
+            *own,
+            &self.scope,
+            &part.name_part,
+            &[DeclarationKind::Extension],
+        )?;
         Some(&name[1..])
     }
 

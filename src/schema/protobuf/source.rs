@@ -27,7 +27,7 @@ fn screen(text: &str) -> Result<String, (usize, String)> {
     let mut angles = 0_usize;
     let mut name_bytes = 0;
     let mut dots = 0;
-    let mut copies = Copies::default();
+    let mut copies = OptionCopyCounter::default();
     let mut previous = "";
     while code.len() < text.len() {
         let offset = code.len();
@@ -78,7 +78,7 @@ fn screen(text: &str) -> Result<String, (usize, String)> {
 
 /// Counts the copies that the parser makes of the options of an `extensions` statement: one for each range after the first.
 #[derive(Default)]
-struct Copies {
+struct OptionCopyCounter {
     /// The number of braces around the current statement, if it is such a statement.
     depth: Option<usize>,
     further_ranges: usize,
@@ -86,7 +86,7 @@ struct Copies {
     bytes: usize,
 }
 
-impl Copies {
+impl OptionCopyCounter {
     fn add(&mut self, previous: &str, token: &str, braces: usize) {
         let Some(depth) = self.depth else {
             let starts_number = token.starts_with(|c: char| c.is_ascii_digit() || c == '-');
