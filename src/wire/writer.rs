@@ -68,8 +68,8 @@ impl Segments {
 pub struct Writer {
     buffer: Vec<u8>,
     /// The pieces that are not copied, each with the position in `buffer` at which it belongs.
-    lent: Vec<(usize, Piece)>,
-    lent_len: u64,
+    uncopied: Vec<(usize, Piece)>,
+    uncopied_len: u64,
     /// The first four bytes are kept free for the size of the rest.
     is_frame: bool,
     is_flexible: bool,
@@ -110,7 +110,7 @@ impl Writer {
     /// Bytes written so far, the external ones included.
     pub fn written(&self) -> u64 {
         let here = u64::try_from(self.buffer.len()).unwrap_or(u64::MAX);
-        self.lent_len.saturating_add(here)
+        self.uncopied_len.saturating_add(here)
     }
 
     /// The message.
@@ -127,8 +127,8 @@ impl Writer {
         let len = self.written();
         let buffer_len = self.buffer.len();
         let mut rest = Bytes::from(self.buffer);
-        let mut pieces = Vec::with_capacity(2 * self.lent.len() + 1);
-        for (position, piece) in self.lent {
+        let mut pieces = Vec::with_capacity(2 * self.uncopied.len() + 1);
+        for (position, piece) in self.uncopied {
             let taken = buffer_len - rest.len();
             if position > taken {
                 pieces.push(Piece::Bytes(rest.split_to(position - taken)));
@@ -390,11 +390,11 @@ impl Writer {
     }
 
     fn push_piece(&mut self, piece: Piece) {
-        self.lent_len += match &piece {
+        self.uncopied_len += match &piece {
             Piece::Bytes(bytes) => bytes.len() as u64,
             Piece::External(range) => u64::from(range.len),
         };
-        self.lent.push((self.buffer.len(), piece));
+        self.uncopied.push((self.buffer.len(), piece));
     }
 }
 

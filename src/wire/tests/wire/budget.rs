@@ -17,7 +17,7 @@ use crate::every::{self, cases};
 
 thread_local! {
     /// Bytes that this thread has asked for; what it gives back is not subtracted.
-    static ASKED: Cell<usize> = const { Cell::new(0) };
+    static ALLOCATED: Cell<usize> = const { Cell::new(0) };
 }
 
 struct Counting;
@@ -28,7 +28,7 @@ static ALLOCATOR: Counting = Counting;
 // SAFETY: every call is passed on to the system's allocator as it came.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ASKED.with(|asked| asked.set(asked.get().saturating_add(layout.size())));
+        ALLOCATED.with(|allocated| allocated.set(allocated.get().saturating_add(layout.size())));
         // SAFETY: the caller's promises are passed on.
         unsafe { System.alloc(layout) }
     }
@@ -39,17 +39,17 @@ unsafe impl GlobalAlloc for Counting {
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        ASKED.with(|asked| asked.set(asked.get().saturating_add(size)));
+        ALLOCATED.with(|allocated| allocated.set(allocated.get().saturating_add(size)));
         // SAFETY: the caller's promises are passed on.
         unsafe { System.realloc(block, layout, size) }
     }
 }
 
 /// What `decode` asks the allocator for.
-fn asked_by(case: &every::Case, bytes: &[u8]) -> usize {
-    let before = ASKED.get();
+fn allocated_by(case: &every::Case, bytes: &[u8]) -> usize {
+    let before = ALLOCATED.get();
     let _ = decode(case.subject, case.version, bytes);
-    ASKED.get() - before
+    ALLOCATED.get() - before
 }
 
 proptest! {
@@ -73,8 +73,8 @@ proptest! {
             }
             bytes.resize(bytes.len() + padding, 0);
             let budget = Reader::budget_of(bytes.len());
-            let asked = asked_by(&case, &bytes);
-            prop_assert!(asked <= budget, "{case}: {asked} of {budget}");
+            let allocated = allocated_by(&case, &bytes);
+            prop_assert!(allocated <= budget, "{case}: {allocated} of {budget}");
         }
     }
 
@@ -83,8 +83,8 @@ proptest! {
         let bytes = vec![byte; length];
         for case in cases() {
             let budget = Reader::budget_of(bytes.len());
-            let asked = asked_by(&case, &bytes);
-            prop_assert!(asked <= budget, "{case}: {asked} of {budget}");
+            let allocated = allocated_by(&case, &bytes);
+            prop_assert!(allocated <= budget, "{case}: {allocated} of {budget}");
         }
     }
 }
@@ -93,8 +93,8 @@ proptest! {
 #[test]
 fn an_honest_array_is_counted() {
     let case = metadata_v0();
-    let asked = asked_by(&case, &[0, 0, 0, 2, 0, 1, b'a', 0, 1, b'b']);
-    assert!((2 * 40..=128).contains(&asked), "{asked}");
+    let allocated = allocated_by(&case, &[0, 0, 0, 2, 0, 1, b'a', 0, 1, b'b']);
+    assert!((2 * 40..=128).contains(&allocated), "{allocated}");
 }
 
 /// A string that is not UTF-8 is copied, at up to three times its size. Beside an array that has used the budget up, that is too much.
@@ -108,8 +108,11 @@ fn copied_strings_are_paid_out_of_the_budget() {
             &vec![0xff; 0x7fff],
         ]
         .concat();
-        let (asked, budget) = (asked_by(&case, &bytes), Reader::budget_of(bytes.len()));
-        assert!(asked <= budget, "{topics} topics: {asked} of {budget}");
+        let (allocated, budget) = (allocated_by(&case, &bytes), Reader::budget_of(bytes.len()));
+        assert!(
+            allocated <= budget,
+            "{topics} topics: {allocated} of {budget}"
+        );
     }
 }
 
