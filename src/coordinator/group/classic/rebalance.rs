@@ -141,6 +141,7 @@ impl ClassicGroup {
 
     /// Answers the waiting `JoinGroup` requests, and starts to wait for `SyncGroup`.
     fn start_sync_phase(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+        debug_assert_eq!(self.state, State::Completing);
         self.members.reset_for_new_generation();
         let mut ids = self.members.ids_matching(|_| true);
         // Answer the leader first, because all other members wait for its assignment.
@@ -162,6 +163,7 @@ impl ClassicGroup {
     ///
     /// This deliberately does not clear the members' assignments: cooperative members keep consuming their partitions during a rebalance.
     fn refuse_waiting_syncs(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+        debug_assert_eq!(self.state, State::Completing);
         for (id, ask) in self.members.take_waiting_syncs() {
             fx.answer(ask, Response::Sync(Err(GroupError::RebalanceInProgress)));
             self.refresh_session(cx, &id);

@@ -74,6 +74,7 @@ impl ClassicGroup {
         assignments: &[(MemberId, Bytes)],
         fx: &mut Effects,
     ) {
+        debug_assert_eq!(self.state, State::Completing);
         let parts = assignments.iter().map(|(member, part)| (member, part));
         let parts: BTreeMap<_, _> = parts.collect();
         let part = |member: &MemberId| parts.get(member).map(|part| Bytes::clone(part));

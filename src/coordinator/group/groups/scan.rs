@@ -226,6 +226,7 @@ impl Groups {
         budget: &mut usize,
         outcomes: &mut Outcomes,
     ) -> bool {
+        debug_assert!(*budget > 0);
         let first = match (&pass.unfinished_group, &pass.last_finished) {
             (Some(cursor), _) => Bound::Included(&cursor.id),
             (None, Some(id)) => Bound::Excluded(id),
@@ -304,6 +305,7 @@ impl ScanStep<'_> {
     /// An offset whose topic was deleted or restored is moved to a new key, or removed. If `expires_offsets` is set, expired offsets are
     /// deleted, and so is a classic or consumer group that is left without members and offsets.
     fn scan_offsets(&mut self, cursor: &mut OffsetScanCursor, group: &mut Group) -> bool {
+        debug_assert!(*self.budget > 0);
         let id = cursor.id.clone();
         if let GroupKind::Share(share) = &mut group.kind {
             let outcome_count = self.outcomes.len();
