@@ -197,7 +197,7 @@ pub fn read_fetched(
     Ok(found)
 }
 
-fn flatten(response: &OffsetFetchResponse<'_>, asked: &[GroupPartition]) -> CommittedOffsets {
+fn flatten(response: &OffsetFetchResponse<'_>, requested: &[GroupPartition]) -> CommittedOffsets {
     let mut found = CommittedOffsets::new();
     for topic in &response.topics {
         for one in &topic.partitions {
@@ -211,18 +211,21 @@ fn flatten(response: &OffsetFetchResponse<'_>, asked: &[GroupPartition]) -> Comm
         }
     }
     if let Some(group) = response.groups.first() {
-        found.extend(of_group(group, asked));
+        found.extend(of_group(group, requested));
     }
     found
 }
 
-fn of_group(group: &OffsetFetchResponseGroup<'_>, asked: &[GroupPartition]) -> CommittedOffsets {
+fn of_group(
+    group: &OffsetFetchResponseGroup<'_>,
+    requested: &[GroupPartition],
+) -> CommittedOffsets {
     let mut found = CommittedOffsets::new();
     for topic in &group.topics {
         let Some(name) = name_of(
             &topic.name,
             topic.topic_id,
-            asked.iter().map(|(one, _)| one),
+            requested.iter().map(|(one, _)| one),
         ) else {
             continue;
         };
@@ -319,12 +322,12 @@ fn by_topic(partitions: &[GroupPartition]) -> BTreeMap<GroupTopic, Vec<i32>> {
 fn name_of<'a>(
     name: &'a str,
     id: Uuid,
-    mut asked: impl Iterator<Item = &'a GroupTopic>,
+    mut requested: impl Iterator<Item = &'a GroupTopic>,
 ) -> Option<&'a str> {
     if !name.is_empty() {
         return Some(name);
     }
-    asked
+    requested
         .find(|topic| topic.id == id)
         .map(|topic| topic.name.as_str())
 }
@@ -413,9 +416,9 @@ mod tests {
 
     #[test]
     fn every_version_of_an_answer_reads_alike() {
-        let asked = [partition(ID, 0), partition(ID, 1)];
+        let requested = [partition(ID, 0), partition(ID, 1)];
         for version in [1, 5, 7, 8, 9, 10] {
-            let found = read_fetched(&answer(version), &asked).unwrap();
+            let found = read_fetched(&answer(version), &requested).unwrap();
             let offset = found[&("t".to_owned(), 0)].as_ref().unwrap();
             assert_eq!(offset.as_ref().unwrap().offset, 5, "version {version}");
             let missing = &found[&("t".to_owned(), 1)];
@@ -425,8 +428,8 @@ mod tests {
 
     #[test]
     fn an_offset_of_another_id_is_not_that_of_the_topic() {
-        let asked = [partition(Uuid::from_u128(8), 0)];
-        let found = read_fetched(&answer(10), &asked).unwrap();
+        let requested = [partition(Uuid::from_u128(8), 0)];
+        let found = read_fetched(&answer(10), &requested).unwrap();
         assert_eq!(
             found[&("t".to_owned(), 0)],
             Err(ErrorCode::UnknownServerError)

@@ -76,7 +76,7 @@ impl Connection {
             security: Arc::clone(security),
             has_served: AtomicBool::new(false),
         };
-        let versions = Versions::ask(&connection, within).await;
+        let versions = Versions::query(&connection, within).await;
         connection.versions = versions.map_err(|error| security.explain(error))?;
         Ok(connection)
     }

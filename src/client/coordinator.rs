@@ -60,7 +60,7 @@ macro_rules! coordinator_calls {
             const IS_REPEATABLE: bool = coordinator_calls!(@is_repeatable $kind);
 
             fn refusal($response: &Self::Response<'_>) -> ErrorCode {
-                $codes.find(|code| passes(*code)).unwrap_or(ErrorCode::None)
+                $codes.find(|code| is_retriable(*code)).unwrap_or(ErrorCode::None)
             }
         })*
     };
@@ -113,7 +113,7 @@ pub fn is_elsewhere(code: ErrorCode) -> bool {
 }
 
 /// Whether the same request may succeed in a moment.
-fn passes(code: ErrorCode) -> bool {
+fn is_retriable(code: ErrorCode) -> bool {
     is_elsewhere(code) || code == ErrorCode::ConcurrentTransactions
 }
 
@@ -242,7 +242,7 @@ async fn try_at<R: CoordinatorCall>(
 
 fn may_try_again<R: CoordinatorCall>(error: &ClientError) -> bool {
     match error {
-        ClientError::Refused { code, .. } => passes(*code),
+        ClientError::Refused { code, .. } => is_retriable(*code),
         // It was not sent.
         ClientError::Connect { .. } | ClientError::Handshake { .. } => true,
         error => R::IS_REPEATABLE && error.is_transient(),

@@ -185,7 +185,7 @@ impl Client {
         Err(unreachable.unwrap_or(ClientError::UnknownBroker { broker: -1 }))
     }
 
-    /// Has `ask` get something from brokers by the latest metadata, again and again while its trouble may pass: a broker that has
+    /// Has `ask` get something from brokers by the latest metadata, again and again while its error may pass: a broker that has
     /// just died is listed until the controller has noticed, and its successor has to load first.
     pub async fn ask_brokers<T>(
         &mut self,
@@ -230,14 +230,14 @@ impl Client {
             name: Some(name.clone().into()),
             ..MetadataRequestTopic::default()
         };
-        let (asked, may_create) = match topics {
+        let (requested, may_create) = match topics {
             Topics::All => (None, false),
             Topics::Named { names, may_create } => {
                 (Some(names.iter().map(named).collect()), may_create)
             }
         };
         let request = MetadataRequest {
-            topics: asked,
+            topics: requested,
             allow_auto_topic_creation: may_create,
             ..MetadataRequest::default()
         };

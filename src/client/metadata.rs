@@ -125,7 +125,7 @@ impl Partition {
         is_under_replicated(self.isr.len(), self.replicas.len(), self.adding.len())
     }
 
-    /// Whether writes with `acks=all` are rejected, as they are without a leader. A leader never requires more in-sync replicas
+    /// Whether writes with `acks=all` are refused, as they are without a leader. A leader never requires more in-sync replicas
     /// than the partition has replicas, not counting those that a move is adding.
     pub fn is_under_min_isr(&self, min_isr: Option<usize>) -> bool {
         let settled = self.replicas.len().saturating_sub(self.adding.len());

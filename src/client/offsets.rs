@@ -72,7 +72,7 @@ type Answers = BTreeMap<(String, i32), Result<Found, ErrorCode>>;
 #[derive(Debug, Default)]
 pub struct Asked {
     pub answers: Answers,
-    /// Why the answers lack partitions: the first leader's trouble, or that nobody knows the leaders.
+    /// Why the answers lack partitions: the first leader's error, or that nobody knows the leaders.
     pub failure: Option<ClientError>,
 }
 
@@ -125,7 +125,7 @@ impl Client {
         offsets.collect()
     }
 
-    /// As `offsets`, without a second try: one leader's trouble does not hide what the others say.
+    /// As `offsets`, without a second try: one leader's error does not hide what the others say.
     pub async fn offsets_now(
         &mut self,
         partitions: &[(String, i32)],
@@ -146,13 +146,13 @@ impl Client {
             failure: None,
         };
         let timeout_ms = self.timeout_ms();
-        let mut asking = JoinSet::new();
+        let mut calls = JoinSet::new();
         for (leader, group) in by_leader {
             let request = request(&group, at, isolation, timeout_ms);
             let link = self.broker(leader);
-            asking.spawn(async move { ask(&*link?, &request, group).await });
+            calls.spawn(async move { query_leader(&*link?, &request, group).await });
         }
-        while let Some(done) = asking.join_next().await {
+        while let Some(done) = calls.join_next().await {
             // A panic in a task is ours: it goes on here.
             match done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic())) {
                 Ok(found) => asked.answers.extend(found),
@@ -229,10 +229,10 @@ fn request(
     }
 }
 
-async fn ask(
+async fn query_leader(
     link: &Link,
     request: &ListOffsetsRequest<'_>,
-    asked: Partitions,
+    requested: Partitions,
 ) -> Result<Answers, ClientError> {
     let answer = link.call(request).await?;
     let response = answer.decode()?;
@@ -257,5 +257,5 @@ async fn ask(
         let outcome = outcome.unwrap_or(Err(ErrorCode::UnknownServerError));
         (key, outcome)
     };
-    Ok(asked.into_iter().map(of).collect())
+    Ok(requested.into_iter().map(of).collect())
 }

@@ -7,7 +7,7 @@ use ottla_wire::messages::call_registry::CallRegistryRequest;
 use crate::{Client, ClientError};
 
 /// A broker may hold a call for this long while the registry fails over.
-const HELD: Duration = Duration::from_secs(15);
+const FAILOVER_WAIT: Duration = Duration::from_secs(15);
 
 impl Client {
     /// Returns the HTTP status and the body of the registry's answer. `target` is the percent-encoded path with its query.
@@ -23,7 +23,7 @@ impl Client {
             body: body.into(),
             ..CallRegistryRequest::default()
         };
-        let answer = self.call_any_waiting(&request, HELD).await?;
+        let answer = self.call_any_waiting(&request, FAILOVER_WAIT).await?;
         let response = answer.decode()?;
         Ok((response.status, response.body.into_owned()))
     }

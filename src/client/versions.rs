@@ -17,7 +17,7 @@ pub(super) struct Versions(BTreeMap<i16, (i16, i16)>);
 impl Versions {
     /// Asks the broker. One that is older than this program answers in version 0 and says which
     /// versions of the question it knows.
-    pub(super) async fn ask(
+    pub(super) async fn query(
         connection: &Connection,
         within: Duration,
     ) -> Result<Self, ClientError> {
