@@ -57,7 +57,7 @@ pub(super) enum Command {
 
 /// The problems that `ottla cluster health` would list.
 pub(super) async fn problems(client: &mut Client) -> Result<Reported> {
-    let view = view::View::ask(client).await?;
+    let view = view::View::query(client).await?;
     Ok(Reported {
         listing: view.verdict(None).listing,
         ..view.reported

@@ -257,7 +257,7 @@ pub(super) async fn all(
 /// Changes settings, or only validates the changes.
 ///
 /// # Errors
-/// Returns the first rejection, prefixed with `subject` and the resource's name.
+/// Returns the first refusal, prefixed with `subject` and the resource's name.
 pub(super) async fn alter(
     client: &mut Client,
     changes: &[Change<'_>],

@@ -142,7 +142,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     if let Some(group) = &options.group
         && !options.dry_run
     {
-        group::run(&options, group, (client, metadata), discovery, &mut printer).await?;
+        group::run(&options, group, client, metadata, discovery, &mut printer).await?;
         if skips_stored && !printer.has_printed() {
             say(&format!(
                 "note: group {group} has no unread record for this member; a new group starts at \
@@ -156,7 +156,8 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         return queue::run(
             &options,
             group,
-            (client, metadata),
+            client,
+            metadata,
             partitions,
             discovery,
             &mut printer,
@@ -172,7 +173,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     };
     let mut cursors = range.cursors(&mut client, partitions).await?;
     if let Some(group) = &options.group {
-        // A dry run rejects the same start positions as a real member.
+        // A dry run refuses the same start positions as a real member.
         options.reset()?;
         group::resume(&mut client, group, &mut cursors).await?;
     } else if skips_stored {

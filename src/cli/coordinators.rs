@@ -24,13 +24,13 @@ pub(crate) struct Listing<T> {
     pub(crate) unavailable: BTreeSet<i32>,
 }
 
-/// Asks each broker with `ask`, and warns about those that are unavailable. Fails if a broker
+/// Asks each broker with `query`, and warns about those that are unavailable. Fails if a broker
 /// returns a permanent error, or if none responds. `topic` is the internal topic that holds the
 /// coordinators' state.
 pub(crate) async fn list<T>(
     client: &mut Client,
     topic: &str,
-    ask: impl AsyncFn(&Client, i32) -> Result<Vec<T>, ClientError>,
+    query: impl AsyncFn(&Client, i32) -> Result<Vec<T>, ClientError>,
 ) -> Result<Listing<T>, ClientError> {
     let deadline = Instant::now() + PATIENCE;
     // The answers of the last round, which count even if the client's own timeout ends the retries.
@@ -38,7 +38,7 @@ pub(crate) async fn list<T>(
     let round = async |client: &Client, metadata: &Metadata| {
         let mut answers = Vec::new();
         for &broker in metadata.brokers.keys() {
-            match ask(client, broker).await {
+            match query(client, broker).await {
                 Err(error) if !may_pass(&error) => {
                     last_round.take();
                     return Err(error);
@@ -86,11 +86,11 @@ pub(crate) async fn list<T>(
 /// Warns of partitions of the coordinators' topic that have no leader, and returns their replicas. No broker lists the entries of
 /// such a partition, and none reports an error for them.
 async fn absent(client: &mut Client, topic: &str) -> Result<BTreeSet<i32>, ClientError> {
-    let asked = Topics::Named {
+    let requested = Topics::Named {
         names: &[topic.to_owned()],
         may_create: false,
     };
-    let metadata = client.metadata(asked).await?;
+    let metadata = client.metadata(requested).await?;
     let found = metadata.topics.get(topic);
     if found.is_some_and(|it| it.error == ErrorCode::TopicAuthorizationFailed) {
         // Older Kafka brokers cannot name the fenced ones.

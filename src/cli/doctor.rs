@@ -35,7 +35,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let connect = &options.reporting.connect;
     let (client, bootstrap) = (connect.client()?, connect.bootstrap.clone());
     let mut notes = Notes::default();
-    match enter(&client, bootstrap, &mut notes).await {
+    match try_bootstrap(&client, bootstrap, &mut notes).await {
         Some(entrance) => examine(&client, entrance, &mut notes).await,
         None => notes.skip(
             Check::all_except(Check::Connection),
@@ -57,7 +57,11 @@ struct Entrance {
 }
 
 /// Tries every bootstrap address, because a client may start with any of them.
-async fn enter(client: &Client, bootstrap: Vec<HostPort>, notes: &mut Notes) -> Option<Entrance> {
+async fn try_bootstrap(
+    client: &Client,
+    bootstrap: Vec<HostPort>,
+    notes: &mut Notes,
+) -> Option<Entrance> {
     let tries = bootstrap.into_iter().map(|address| {
         let mut client = client.only(address.clone());
         tokio::spawn(async move { (address, client.cluster().await) })
@@ -122,11 +126,11 @@ async fn examine(client: &Client, entrance: Entrance, notes: &mut Notes) {
             is_remote,
             has_listed: brokers.contains(id),
         };
-        visits.spawn(visit.make(client.only(broker.address.clone())));
+        visits.spawn(visit.run(client.only(broker.address.clone())));
     }
     for absent in cluster.brokers.iter().filter(|one| one.is_fenced) {
         let mut own = Notes::about(absent.id);
-        own.skip(Check::OF_A_BROKER, "the broker is fenced");
+        own.skip(Check::PER_BROKER, "the broker is fenced");
         notes.append(own);
     }
     let mut setups = Vec::new();

@@ -1,7 +1,7 @@
 //! The flag `--dry-run`, and what a command prints instead of making its change.
 //!
 //! Many requests cannot be validated without being executed. A dry run then checks what it can by
-//! reading, and notes that the cluster may still reject the change.
+//! reading, and notes that the cluster may still refuse the change.
 
 use std::io::{self, Write};
 

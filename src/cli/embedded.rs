@@ -50,7 +50,7 @@ pub async fn run_embedded(
         Ok(cli) => match SURROUNDINGS
             .scope(
                 surroundings.clone(),
-                Box::pin(super::ask_cluster(cli.command)),
+                Box::pin(super::run_client_command(cli.command)),
             )
             .await
         {

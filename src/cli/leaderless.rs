@@ -35,7 +35,7 @@ pub(crate) struct Wait {
 }
 
 /// Finds the partitions of `metadata` that have no leader.
-pub(crate) async fn ask(
+pub(crate) async fn query(
     client: &mut Client,
     metadata: &Metadata,
 ) -> Result<Vec<Leaderless>, ClientError> {

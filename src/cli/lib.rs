@@ -375,7 +375,7 @@ pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
         Command::Log(command) => log::run(&command),
         Command::Completions(options) => completions::run(&options),
         Command::Profile(command) => profile::run(command),
-        command => block_on(ask_cluster(command)),
+        command => block_on(run_client_command(command)),
     };
     exit_code(outcome, target.notice.as_deref())
 }
@@ -403,7 +403,7 @@ fn exit_code(outcome: anyhow::Result<()>, notice: Option<&str>) -> ExitCode {
 }
 
 /// Runs a command that is a client of a cluster.
-async fn ask_cluster(command: Command) -> anyhow::Result<()> {
+async fn run_client_command(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Topic(command) => topic::run(command).await,
         Command::Partition(command) => partition::run(command).await,
@@ -485,7 +485,7 @@ fn printable_lines(message: &str) -> String {
     lines.join("\n")
 }
 
-/// Exits with clap's message, which repeats the argument that it rejects.
+/// Exits with clap's message, which repeats the argument that it refuses.
 fn exit_with(error: &clap::Error, has_control_characters: bool) -> ! {
     if has_control_characters && error.use_stderr() {
         say(error.to_string().trim_end());

@@ -30,12 +30,12 @@ pub(super) struct LogDir {
 
 /// Asks these brokers about the given partitions, or about all. A broker that does not respond is
 /// omitted from the result.
-pub(super) async fn ask(
+pub(super) async fn query(
     client: &Client,
     brokers: &[i32],
     topics: Option<&BTreeMap<String, Vec<i32>>>,
 ) -> Vec<LogDir> {
-    let mut asking = JoinSet::new();
+    let mut calls = JoinSet::new();
     for broker in brokers.iter().copied() {
         let Ok(link) = client.broker(broker) else {
             continue;
@@ -49,7 +49,7 @@ pub(super) async fn ask(
                 });
             topics.collect()
         });
-        asking.spawn(async move {
+        calls.spawn(async move {
             let request = DescribeLogDirsRequest { topics: wanted };
             let answer = link.call(&request).await.ok()?;
             let results = answer.decode().ok()?.results;
@@ -61,7 +61,7 @@ pub(super) async fn ask(
             )
         });
     }
-    let mut dirs: Vec<_> = asking
+    let mut dirs: Vec<_> = calls
         .join_all()
         .await
         .into_iter()

@@ -24,12 +24,12 @@ pub(crate) struct Reported {
 
 impl Reported {
     /// Asks these live brokers, and then asks the separate controllers through one of them.
-    pub(crate) async fn ask(client: &Client, brokers: &[i32], has_controllers: bool) -> Self {
+    pub(crate) async fn query(client: &Client, brokers: &[i32], has_controllers: bool) -> Self {
         let calls = brokers.iter().map(|id| {
             let (link, resource) = (client.broker(*id), format!("{OF_NODE}{id}"));
             (
                 *id,
-                tokio::spawn(async move { ask(&*link?, &resource).await }),
+                tokio::spawn(async move { query_listing(&*link?, &resource).await }),
             )
         });
         let mut all = Self::default();
@@ -51,7 +51,7 @@ impl Reported {
         }
         if has_controllers {
             let link = all.brokers.first().and_then(|id| client.broker(*id).ok());
-            let relayed = async { ask(&*link?, OF_CONTROLLERS).await.ok()?.ok() };
+            let relayed = async { query_listing(&*link?, OF_CONTROLLERS).await.ok()?.ok() };
             match relayed.await {
                 Some(listing) => all.listing.append(listing),
                 None => all
@@ -75,7 +75,10 @@ impl Reported {
 }
 
 /// The inner error is the reason why a broker that responded sent no list.
-async fn ask(link: &Link, resource: &str) -> Result<Result<Listing, String>, ClientError> {
+async fn query_listing(
+    link: &Link,
+    resource: &str,
+) -> Result<Result<Listing, String>, ClientError> {
     let answer = match link.call(&facts::request(resource)).await {
         Err(ClientError::NoCommonVersion { .. }) => return Ok(Err(TOO_OLD.to_owned())),
         answer => answer?,

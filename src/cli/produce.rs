@@ -38,7 +38,7 @@ pub(super) use self::queue::Shape;
 pub(super) use self::schemas::Encoder;
 use self::schemas::Schemas;
 pub(super) use self::sender::{Sender, Sending, Source};
-use self::transaction::Terms;
+use self::transaction::TransactionOptions;
 use super::dry_run::DryRun;
 use super::output::{OutputFormat, print};
 use super::value::{Bytes, duration, escaped_bytes, size};
@@ -317,7 +317,7 @@ impl Options {
                 codec: self.compression.into(),
             },
             delivery_timeout: self.delivery_timeout,
-            transaction: self.transactional_id.clone().map(|id| Terms {
+            transaction: self.transactional_id.clone().map(|id| TransactionOptions {
                 id,
                 timeout: self.transaction_timeout,
             }),

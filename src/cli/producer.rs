@@ -117,9 +117,9 @@ pub(super) async fn list(
         }
         topics
     };
-    let ask =
+    let query =
         async |client: &Client, metadata: &Metadata| of_leaders(client, metadata, partition).await;
-    let mut producers = client.ask_brokers(topics, ask).await?;
+    let mut producers = client.ask_brokers(topics, query).await?;
     producers.sort_by(|a, b| (&a.topic, a.partition, a.id).cmp(&(&b.topic, b.partition, b.id)));
     Ok(producers)
 }

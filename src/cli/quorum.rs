@@ -112,7 +112,7 @@ struct Member {
 pub(super) async fn run(command: Command) -> Result<()> {
     match command {
         Command::Status(Options { reporting }) => {
-            let quorum = ask(&mut reporting.connect.client()?).await?;
+            let quorum = query(&mut reporting.connect.client()?).await?;
             print(&quorum, reporting.format())
         }
         Command::Add(options) => change::add(options).await,
@@ -126,7 +126,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
 
 /// Describes the quorum. Whichever broker receives the request, the answer comes from the quorum's
 /// leader.
-pub(super) async fn ask(client: &mut Client) -> Result<Quorum> {
+pub(super) async fn query(client: &mut Client) -> Result<Quorum> {
     let (mut quorum, _) = describe(client).await?;
     let node_ids = quorum.members.iter().map(|one| one.id).collect();
     match client.call_any(&DescribeNodesRequest { node_ids }).await {

@@ -57,7 +57,7 @@ pub(super) enum Command {
 
 /// Summarizes the moves in progress in one line.
 pub(super) async fn progress(client: &mut Client) -> Result<String> {
-    let status = status::Status::ask(client, None).await?;
+    let status = status::Status::query(client, None).await?;
     Ok(if status.is_empty() {
         "waiting for the controller".to_owned()
     } else {

@@ -115,7 +115,7 @@ pub(crate) fn escaped(text: &str) -> String {
     text.bytes().map(piece).collect()
 }
 
-/// Encodes a subject as a path segment. The rejected names would vanish from the path, which would
+/// Encodes a subject as a path segment. The refused names would vanish from the path, which would
 /// then address all subjects.
 pub(crate) fn segment(subject: &str) -> Result<String> {
     ensure!(

@@ -135,13 +135,13 @@ pub(crate) async fn scope(
 }
 
 /// Asks every live broker for its replicas that are damaged or in doubt, and keeps those of the partitions in `metadata`.
-pub(crate) async fn troubled(client: &Client, metadata: &Metadata) -> Answers {
+pub(crate) async fn query_damaged(client: &Client, metadata: &Metadata) -> Answers {
     let request = DescribeLogsRequest {
         topics: None,
         open: false,
     };
     let requests = metadata.brokers.keys().map(|id| (*id, request.clone()));
-    let mut answers = ask_each(client, requests.collect_tree()).await;
+    let mut answers = query_each(client, requests.collect_tree()).await;
     for described in answers.values_mut().flatten() {
         described.logs.retain_mut(|log| {
             // A damaged log is closed while its broker salvages it.
@@ -193,7 +193,7 @@ pub(crate) async fn of_partitions(
                 add(request, topic, log.partition);
             }
         }
-        let answers = ask_each(client, requests).await;
+        let answers = query_each(client, requests).await;
         let mut is_opening = false;
         for log in answers.into_values().flatten().flat_map(|it| it.logs) {
             is_opening |= log.state == State::Opening;
@@ -231,7 +231,7 @@ pub(crate) async fn tiers(
             }
         }
     }
-    let answers = ask_each(client, requests).await;
+    let answers = query_each(client, requests).await;
     let logs = answers.into_values().flatten().flat_map(|it| it.logs);
     found.extend(logs.map(|log| ((log.topic, log.partition), log.tiers)));
     found
@@ -249,21 +249,21 @@ fn add(request: &mut DescribeLogsRequest, topic: &Topic, partition: i32) {
     }
 }
 
-async fn ask_each(client: &Client, requests: BTreeMap<i32, DescribeLogsRequest>) -> Answers {
-    let mut asking = JoinSet::new();
+async fn query_each(client: &Client, requests: BTreeMap<i32, DescribeLogsRequest>) -> Answers {
+    let mut calls = JoinSet::new();
     for (broker, request) in requests {
         let link = client.broker(broker);
-        asking.spawn(async move {
+        calls.spawn(async move {
             match link {
-                Ok(link) => (broker, ask(&link, broker, &request).await),
+                Ok(link) => (broker, query(&link, broker, &request).await),
                 Err(error) => (broker, Err(error)),
             }
         });
     }
-    asking.join_all().await.into_iter().collect_tree()
+    calls.join_all().await.into_iter().collect_tree()
 }
 
-pub(crate) async fn ask(
+pub(crate) async fn query(
     link: &Link,
     broker: i32,
     request: &DescribeLogsRequest,

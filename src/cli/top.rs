@@ -171,11 +171,13 @@ impl Options {
 
 async fn look(client: &mut Client, options: &Options) -> Result<Top> {
     let metadata = client.metadata(Topics::NONE).await?;
-    let mut asked = JoinSet::new();
+    let mut calls = JoinSet::new();
     for &section in options.sections() {
         for &broker in metadata.brokers.keys() {
             let (link, names) = (client.broker(broker)?, options.names.clone());
-            asked.spawn(async move { (broker, section, ask(&link, section, names).await) });
+            calls.spawn(
+                async move { (broker, section, query_section(&link, section, names).await) },
+            );
         }
     }
     let mut top = Top {
@@ -183,8 +185,8 @@ async fn look(client: &mut Client, options: &Options) -> Result<Top> {
         ..Top::default()
     };
     let (mut failures, mut gaps) = (Vec::new(), BTreeSet::new());
-    let count = asked.len();
-    for (broker, section, answer) in asked.join_all().await {
+    let count = calls.len();
+    for (broker, section, answer) in calls.join_all().await {
         match answer {
             Ok((rows, gap)) => {
                 top.take(section, &rows)?;
@@ -251,11 +253,11 @@ async fn absent_topics(
     if names.is_empty() {
         return Ok(Vec::new());
     }
-    let asked = Topics::Named {
+    let requested = Topics::Named {
         names: &names,
         may_create: false,
     };
-    let metadata = client.metadata(asked).await?;
+    let metadata = client.metadata(requested).await?;
     let errors = names
         .iter()
         .filter_map(|name| metadata.existing(name).err());
@@ -267,14 +269,18 @@ pub(crate) async fn mirrors_of(
     client: &mut Client,
     topics: Vec<String>,
 ) -> Result<BTreeMap<String, Option<String>>> {
-    let (mut asked, mut top) = (JoinSet::new(), Top::default());
+    let (mut calls, mut top) = (JoinSet::new(), Top::default());
     for &broker in client.metadata(Topics::NONE).await?.brokers.keys() {
         let (link, names) = (client.broker(broker)?, topics.clone());
-        asked.spawn(async move {
-            tokio::time::timeout(LIVE_ANSWER_WITHIN, ask(&link, Section::Topics, names)).await?
+        calls.spawn(async move {
+            tokio::time::timeout(
+                LIVE_ANSWER_WITHIN,
+                query_section(&link, Section::Topics, names),
+            )
+            .await?
         });
     }
-    for (rows, _) in asked.join_all().await.into_iter().flatten() {
+    for (rows, _) in calls.join_all().await.into_iter().flatten() {
         top.take(Section::Topics, &rows)?;
     }
     Ok(top
@@ -289,7 +295,7 @@ pub(crate) async fn mirrors_of(
 type Entry = (String, String);
 
 /// The rows from one broker, and the broker's explanation if some may be missing.
-async fn ask(
+async fn query_section(
     link: &Link,
     section: Section,
     names: Vec<String>,

@@ -169,7 +169,7 @@ impl Report for Outcomes {
                 _ => topic.kept_until_ms.map_or_else(
                     || topic.status.to_owned(),
                     |until| {
-                        let until = deleted::moment(until);
+                        let until = deleted::rfc3339_seconds(until);
                         format!("deleted; `ottla topic restore` can bring it back until {until}, unless a disk runs low on space")
                     },
                 ),

@@ -1,6 +1,6 @@
 //! Parses small values on the command line: `key=value`, durations, sizes, times and escapes.
 //!
-//! Every parser either accepts the whole text, or rejects it with a description of the expected
+//! Every parser either accepts the whole text, or refuses it with a description of the expected
 //! form.
 
 use std::str::FromStr;
@@ -149,7 +149,7 @@ pub(crate) fn absolute_moment_ms(text: &str) -> Result<i64, String> {
     if let Ok(timestamp) = text.parse::<Timestamp>() {
         return Ok(timestamp.as_millisecond());
     }
-    // Reject a zone in brackets, because the parser for civil times would accept and ignore it.
+    // Refuse a zone in brackets, because the parser for civil times would accept and ignore it.
     let civil = Some(text).filter(|text| !text.contains('['));
     let civil = civil.and_then(|text| {
         let midnight = |date: Date| date.to_datetime(jiff::civil::Time::midnight());

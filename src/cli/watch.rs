@@ -46,7 +46,7 @@ async fn repeat<R: Report>(
         } else if line == last {
             Ok(())
         } else {
-            tell(&mut out, view.as_ref().ok(), &line, format)
+            write_update(&mut out, view.as_ref().ok(), &line, format)
         };
         shown.and_then(|()| out.flush()).map_err(classify)?;
         drop(out);
@@ -63,7 +63,7 @@ fn draw(out: &mut Stdout, view: Option<&impl Report>, line: &str) -> io::Result<
     }
 }
 
-fn tell(
+fn write_update(
     out: &mut Stdout,
     view: Option<&impl Report>,
     line: &str,

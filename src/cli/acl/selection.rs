@@ -178,7 +178,7 @@ impl Selection {
         allowed.chain(self.deny.iter().map(|who| (Permission::Deny, &**who)))
     }
 
-    /// Rejects host names. They would never match, so a rule that denies one would protect nothing.
+    /// Refuses host names. They would never match, so a rule that denies one would protect nothing.
     fn hosts(&self) -> Result<Vec<&str>> {
         for host in &self.host {
             if host != WILDCARD && host.parse::<IpAddr>().is_err() && host.parse::<IpNet>().is_err()

@@ -50,7 +50,7 @@ pub(crate) fn operation(word: &str) -> Result<Operation, String> {
         .ok_or_else(|| format!("expected one of {}", joined(Operation::ALL)))
 }
 
-/// Rejects an operation that does not apply to this type of resource, as `kafka-acls` does.
+/// Refuses an operation that does not apply to this type of resource, as `kafka-acls` does.
 pub(crate) fn check_fit(operation: Operation, kind: ResourceType) -> Result<()> {
     use Operation::{
         All, Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,

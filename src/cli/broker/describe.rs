@@ -101,7 +101,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
 async fn directories(client: &Client, id: i32) -> Option<(Vec<Directory>, Vec<Topic>)> {
     let mut directories = Vec::new();
     let mut topics: BTreeMap<String, (usize, u64)> = BTreeMap::new();
-    for dir in log_dirs::ask(client, &[id], None).await {
+    for dir in log_dirs::query(client, &[id], None).await {
         for (topic, _) in dir.logs.keys() {
             topics.entry(topic.clone()).or_default().0 += 1;
         }

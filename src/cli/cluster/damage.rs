@@ -39,8 +39,8 @@ struct Repairs {
 
 impl Damage {
     /// Asks the live brokers. The damaged replicas of a broker that does not answer still appear as offline in the metadata.
-    pub(super) async fn ask(client: &Client, metadata: &Metadata) -> Self {
-        let answers = replica_logs::troubled(client, metadata).await;
+    pub(super) async fn query(client: &Client, metadata: &Metadata) -> Self {
+        let answers = replica_logs::query_damaged(client, metadata).await;
         let repairs = answers.iter().filter_map(|(broker, answer)| {
             let it = answer.as_ref().ok()?;
             Some(Repairs {

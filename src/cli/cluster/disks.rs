@@ -1,4 +1,4 @@
-//! Finds the data directories that reject writes. The metadata do not show a full disk, so the
+//! Finds the data directories that refuse writes. The metadata do not show a full disk, so the
 //! command asks each live broker.
 
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ pub(super) struct BadDirectory {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum State {
-    /// Produce requests are rejected until space is freed.
+    /// Produce requests are refused until space is freed.
     Full,
     /// The directory has failed, and the broker no longer uses it.
     Failed,
@@ -37,15 +37,15 @@ impl State {
 
 /// Asks the brokers from the latest metadata. A broker that does not respond counts as having no
 /// bad directory, because other checks report its failure.
-pub(super) async fn ask(client: &Client, brokers: &[i32]) -> Vec<BadDirectory> {
+pub(super) async fn query(client: &Client, brokers: &[i32]) -> Vec<BadDirectory> {
     // Ask for no topics, because listing the contents of the directories can be slow.
-    let dirs = log_dirs::ask(client, brokers, Some(&BTreeMap::new())).await;
-    let mut found: Vec<_> = dirs.into_iter().filter_map(bad).collect();
+    let dirs = log_dirs::query(client, brokers, Some(&BTreeMap::new())).await;
+    let mut found: Vec<_> = dirs.into_iter().filter_map(bad_directory).collect();
     found.sort_unstable();
     found
 }
 
-fn bad(dir: LogDir) -> Option<BadDirectory> {
+fn bad_directory(dir: LogDir) -> Option<BadDirectory> {
     let state = match dir.error {
         ErrorCode::None if dir.free_bytes == Some(0) => State::Full,
         ErrorCode::KafkaStorageError => State::Failed,

@@ -57,7 +57,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         disabled: disabled.collect(),
     };
 
-    // First report the obstacles that no flag overrides. If the safe downgrade is then rejected,
+    // First report the obstacles that no flag overrides. If the safe downgrade is then refused,
     // the reason must be a loss of data.
     set_level(&mut client, to, Change::UnsafeDowngrade, true).await?;
     let mut change = Change::SafeDowngrade;

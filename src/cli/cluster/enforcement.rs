@@ -32,11 +32,11 @@ struct Unasked {
 
 impl Enforcement {
     /// Asks every live node; `None` if all say that they have no authorizer.
-    pub(super) async fn ask(client: &mut Client) -> Result<Option<Self>> {
+    pub(super) async fn query(client: &mut Client) -> Result<Option<Self>> {
         let no_topics = Topics::NONE;
         let (mut found, mut has_authorizer) = (Self::default(), false);
         for node in client.metadata(no_topics).await?.brokers.into_keys() {
-            match ask_node(client, node).await {
+            match query_node(client, node).await {
                 Ok((status, denials)) => {
                     has_authorizer |= status.has_authorizer;
                     found.denials.extend(denials);
@@ -93,7 +93,7 @@ impl Enforcement {
     }
 }
 
-async fn ask_node(client: &Client, node: i32) -> Result<(AccessStatus, Vec<Denial>)> {
+async fn query_node(client: &Client, node: i32) -> Result<(AccessStatus, Vec<Denial>)> {
     let answer = client.broker(node)?.call(&access::request()).await?;
     // An older release enforces nothing, and the controller refuses the upgrade while it runs.
     Ok(access::read(&answer)?.unwrap_or_default())

@@ -3,7 +3,7 @@
 //!
 //! - The cluster is healthy if no problem is an error. Scripts read the standard output, so the
 //!   problems' details and all warnings go to the standard error.
-//! - A cluster that is unreachable or rejects the login is not healthy. `--wait` retries in both
+//! - A cluster that is unreachable or refuses the login is not healthy. `--wait` retries in both
 //!   cases, because the first administrator is created shortly after the last node has started.
 
 use std::io::{self, Write};
@@ -127,7 +127,7 @@ fn answer_time(timeout: Duration) -> Duration {
         .min(timeout)
 }
 
-/// Returns the current verdict, and whether the login was rejected. A node that is still waiting
+/// Returns the current verdict, and whether the login was refused. A node that is still waiting
 /// for its cluster accepts connections but does not respond, so each bootstrap address is tried in
 /// turn.
 async fn look(options: &mut Options, security: &Arc<Security>) -> (Verdict, bool) {
@@ -135,7 +135,7 @@ async fn look(options: &mut Options, security: &Arc<Security>) -> (Verdict, bool
     for _ in 0..options.bootstrap.len() {
         let within = answer_time(options.timeout);
         let mut client = Client::new(options.bootstrap.clone(), within, Arc::clone(security));
-        match View::ask(&mut client).await {
+        match View::query(&mut client).await {
             Ok(view) => {
                 let mut verdict = view.verdict(options.brokers);
                 for problem in other_clusters(&view, &options.bootstrap, security).await {

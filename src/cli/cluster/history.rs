@@ -88,7 +88,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     for id in brokers {
         let link = client.broker(id)?;
         let resource = resource.clone();
-        calls.spawn(async move { (id, ask(&link, &resource).await) });
+        calls.spawn(async move { (id, query_broker(&link, &resource).await) });
     }
     let mut parts = BTreeMap::new();
     for (id, part) in calls.join_all().await {
@@ -109,7 +109,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     print(&history, options.reporting.format())
 }
 
-async fn ask(link: &Link, resource: &str) -> Result<Vec<Entry>> {
+async fn query_broker(link: &Link, resource: &str) -> Result<Vec<Entry>> {
     let answer = link.call(&facts::request(resource)).await?;
     let result = answer
         .decode()?

@@ -21,8 +21,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let format = options.reporting.format();
     if options.watch {
-        let look = async || View::ask_with_releases(&mut client).await;
+        let look = async || View::query_with_releases(&mut client).await;
         return watch(look, |view| Ok(view.line()), "unreachable", format).await;
     }
-    print(&View::ask_with_releases(&mut client).await?, format)
+    print(&View::query_with_releases(&mut client).await?, format)
 }

@@ -1,6 +1,6 @@
 //! `ottla cluster upgrade`: raises the feature level, once every node runs the newer release.
 //!
-//! - The target is the highest level that the contacted broker supports. The controller rejects it
+//! - The target is the highest level that the contacted broker supports. The controller refuses it
 //!   while any broker lacks that level.
 //! - After the upgrade, an older release can no longer open this cluster's metadata.
 //! - An authorizer that older releases ignored is enforced from then on, so the command reports
@@ -146,7 +146,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         // Validate the upgrade first, so that the denials also show whether this user may still
         // change the cluster.
         set_level(&mut client, upgrade.to, Change::Upgrade, true).await?;
-        upgrade.enforcement = Enforcement::ask(&mut client).await?;
+        upgrade.enforcement = Enforcement::query(&mut client).await?;
     }
     if let Some(enforcement) = &upgrade.enforcement
         && enforcement.stops_replication

@@ -97,11 +97,11 @@ impl View {
         live.any(|it| format!("{}:{}", it.host, it.port) == address)
     }
 
-    pub(super) async fn ask(client: &mut Client) -> Result<Self> {
+    pub(super) async fn query(client: &mut Client) -> Result<Self> {
         let mut cluster = client.cluster().await?;
         let mut metadata = client.metadata(Topics::All).await?;
         let mut lost_majority = None;
-        let quorum = match quorum::ask(client).await {
+        let quorum = match quorum::query(client).await {
             Ok(quorum) => Some(quorum),
             Err(error) => {
                 match error.downcast_ref() {
@@ -131,15 +131,17 @@ impl View {
         let has_controllers = quorum
             .as_ref()
             .is_some_and(Quorum::has_separate_controllers);
-        let leaderless = leaderless::ask(client, &metadata).await?;
-        let reported = Reported::ask(client, &live, has_controllers).await;
+        let leaderless = leaderless::query(client, &metadata).await?;
+        let reported = Reported::query(client, &live, has_controllers).await;
         // A broker that hangs would also delay every further request.
         live.retain(|id| !reported.unreachable.contains(id));
         metadata
             .brokers
             .retain(|id, _| !reported.unreachable.contains(id));
-        let (bad_directories, damage) =
-            tokio::join!(disks::ask(client, &live), Damage::ask(client, &metadata));
+        let (bad_directories, damage) = tokio::join!(
+            disks::query(client, &live),
+            Damage::query(client, &metadata)
+        );
         let view = Self {
             bad_directories,
             damage,
@@ -154,9 +156,9 @@ impl View {
         })
     }
 
-    /// Like [`Self::ask`], and also asks the brokers that have answered for their releases.
-    pub(super) async fn ask_with_releases(client: &mut Client) -> Result<Self> {
-        let mut view = Self::ask(client).await?;
+    /// Like [`Self::query`], and also asks the brokers that have answered for their releases.
+    pub(super) async fn query_with_releases(client: &mut Client) -> Result<Self> {
+        let mut view = Self::query(client).await?;
         let answering = view.ids(|it| view.reported.brokers.contains(&it.id));
         let mut releases = facts::releases(client, &answering).await;
         for broker in &mut view.brokers {
@@ -515,7 +517,7 @@ mod tests {
         );
     }
 
-    /// The cluster must not count as healthy while a full disk rejects every produce request.
+    /// The cluster must not count as healthy while a full disk refuses every produce request.
     #[test]
     fn a_directory_that_takes_no_writes_is_named() {
         let mut view = view(false, Some(1), Counts::default());

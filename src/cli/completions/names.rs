@@ -104,24 +104,24 @@ fn of_cluster(kind: Kind, root: &Command, line: &Line, matches: ArgMatches) -> R
     let mut client = Client::new(brokers.cloned().collect(), WITHIN / 2, security);
     let runtime = crate::runtime()?;
     let mut names = Vec::new();
-    let asking = async {
+    let lookup = async {
         if kind != Kind::Subject {
-            return ask(&mut client, kind, &mut names).await;
+            return query_names(&mut client, kind, &mut names).await;
         }
         let mut registry =
             Location::from_arg_matches(own)?.open(&Connect::from_arg_matches(own)?)?;
         names = serde_json::from_value(registry.get("/subjects").await?)?;
         Ok(())
     };
-    let asking = async { tokio::time::timeout(WITHIN, asking).await };
+    let lookup = async { tokio::time::timeout(WITHIN, lookup).await };
     // The names that have arrived are offered even if the rest failed.
-    let _ = runtime.block_on(asking);
+    let _ = runtime.block_on(lookup);
     // Dropping the runtime would wait for a name server that does not answer.
     runtime.shutdown_background();
     Ok(names)
 }
 
-async fn ask(client: &mut Client, kind: Kind, names: &mut Vec<String>) -> Result<()> {
+async fn query_names(client: &mut Client, kind: Kind, names: &mut Vec<String>) -> Result<()> {
     if kind == Kind::Topic {
         names.extend(client.metadata(Topics::All).await?.topics.into_keys());
         return Ok(());

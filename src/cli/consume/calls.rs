@@ -11,7 +11,7 @@ use ottla_client::{
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 
-use super::place::{Asking, Places};
+use super::place::{PlaceLookup, Places};
 
 /// The result of one of a member's calls.
 pub(super) enum Done {
@@ -74,8 +74,8 @@ pub(super) async fn commit(link: Arc<Link>, speaker: Speaker, offsets: Offsets) 
 }
 
 /// Looks up the positions from which the group resumes these partitions.
-pub(super) async fn places(asking: Asking, partitions: Vec<GroupPartition>) -> Done {
-    let places = asking.places(&partitions).await;
+pub(super) async fn places(lookup: PlaceLookup, partitions: Vec<GroupPartition>) -> Done {
+    let places = lookup.places(&partitions).await;
     Done::Places(partitions, places)
 }
 

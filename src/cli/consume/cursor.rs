@@ -27,7 +27,7 @@ pub(super) struct Cursor {
     pub(super) served: u64,
     /// The partition is not fetched until this lookup has finished.
     pub(super) waits_for: Option<Wait>,
-    pub(super) trouble: Patience,
+    pub(super) patience: Patience,
     withheld_since: Option<MonoMillis>,
 }
 
@@ -55,7 +55,7 @@ impl Cursor {
             is_proven: false,
             served: 0,
             waits_for: None,
-            trouble: Patience::default(),
+            patience: Patience::default(),
             withheld_since: None,
         }
     }
@@ -72,7 +72,7 @@ impl Cursor {
         self.until.is_some_and(|until| self.position >= until)
     }
 
-    /// Returns the position from which to continue after the leader has rejected the current one.
+    /// Returns the position from which to continue after the leader has refused the current one.
     ///
     /// If the log was truncated during reading, that is the nearest valid offset. If the log never
     /// contained the start position, `start_over` decides, and without it the result is `None`.
@@ -128,7 +128,7 @@ mod tests {
             assert_eq!(cursor.relocated(SPAN, Some(At::Latest)), Some(20));
             assert_eq!(cursor.relocated(SPAN, None), None);
         }
-        // The log has meanwhile reached the position that the leader rejected.
+        // The log has meanwhile reached the position that the leader refused.
         assert_eq!(Cursor::new(15, None).relocated(SPAN, None), Some(15));
     }
 }

@@ -11,7 +11,7 @@ use ottla_client::Metadata;
 use ottla_config::pattern::Pattern;
 
 use super::cursor::{Cursor, Key};
-use super::member::Part;
+use super::member::TopicIdPartition;
 use crate::say;
 use crate::topic::selection::compile;
 
@@ -24,7 +24,7 @@ pub(super) struct Discovery {
     partitions: Vec<i32>,
     /// The positions in partitions that have disappeared. A topic can reappear, if it is restored
     /// or if a lagging broker omitted it.
-    parked: BTreeMap<Part, i64>,
+    parked: BTreeMap<TopicIdPartition, i64>,
 }
 
 impl Discovery {

@@ -10,7 +10,7 @@ use ottla_wire::Uuid;
 use ottla_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 
 use super::cursor::Key;
-use super::member::Part;
+use super::member::TopicIdPartition;
 
 /// The broker responds after this time even if it has no records.
 const WAIT: Duration = Duration::from_millis(500);
@@ -36,7 +36,7 @@ impl Wanted {
         (Arc::clone(&self.topic), self.partition)
     }
 
-    pub(super) fn part(&self) -> Part {
+    pub(super) fn id_partition(&self) -> TopicIdPartition {
         (self.topic_id, self.partition)
     }
 }

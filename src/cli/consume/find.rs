@@ -176,7 +176,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
             }
             search.step(partition).await?;
         }
-        // A repair may remove the obstacle. Pause before retrying, because a broker rejects a
+        // A repair may remove the obstacle. Pause before retrying, because a broker refuses a
         // damaged range immediately.
         if search.searched == searched_before && !search.obstacles.is_empty() {
             tokio::time::sleep(RETRY_BACKOFF).await;
@@ -448,7 +448,7 @@ impl Search<'_> {
             };
             range.bytes += records.len();
             if let Some(offset) = self
-                .visit(partition, (&records, position), &aborted, &mut range)
+                .visit(partition, &records, position, &aborted, &mut range)
                 .await?
             {
                 position = offset;
@@ -483,17 +483,18 @@ impl Search<'_> {
     async fn visit(
         &mut self,
         partition: i32,
-        (records, mut position): (&[u8], i64),
+        records: &[u8],
+        mut position: i64,
         aborted: &Aborted,
         range: &mut Range,
     ) -> Result<Option<i64>> {
         loop {
             let (mut missing, mut is_late) = (None, false);
-            let from = (records, position);
             for_each_record(
                 &self.options.topic,
                 partition,
-                from,
+                records,
+                position,
                 aborted.clone(),
                 |record: &Shown<'_>| {
                     position = record.offset;
@@ -533,7 +534,7 @@ impl Search<'_> {
     /// Fetches the batches from `position` on.
     async fn fetch(&mut self, partition: i32, position: i64) -> Result<Fetched> {
         let (topic, isolation) = (&self.options.topic, self.options.isolation);
-        let ask = async |client: &Client, metadata: &Metadata| {
+        let query = async |client: &Client, metadata: &Metadata| {
             let refused = |code| ClientError::Partition {
                 topic: topic.clone(),
                 partition,
@@ -595,11 +596,14 @@ impl Search<'_> {
         };
         // After damage, another replica may have become the leader.
         if let Ok(fetched @ (Fetched::Records(..) | Fetched::Gone)) =
-            ask(&self.client, &self.metadata).await
+            query(&self.client, &self.metadata).await
         {
             return Ok(fetched);
         }
-        let fetched = self.client.ask_brokers(self.options.topics(), ask).await?;
+        let fetched = self
+            .client
+            .ask_brokers(self.options.topics(), query)
+            .await?;
         let metadata = self.client.metadata(self.options.topics()).await;
         self.metadata = metadata.context("cannot find the partition leaders")?;
         Ok(fetched)

@@ -14,7 +14,7 @@ use super::discovery::Discovery;
 use super::position::StartAt;
 use super::printer::Printer;
 use super::reader::{Progress, Reader, pause};
-use super::session::{Session, Terms};
+use super::session::{MembershipOptions, Session};
 use crate::stops::Stops;
 use crate::{message, say};
 
@@ -36,20 +36,21 @@ impl Options {
 pub(super) async fn run(
     options: &Options,
     group: &str,
-    (client, metadata): (Client, Metadata),
+    client: Client,
+    metadata: Metadata,
     discovery: Option<Discovery>,
     printer: &mut Printer,
 ) -> Result<()> {
-    let terms = Terms {
+    let membership = MembershipOptions {
         group: group.to_owned(),
         topics: options.topics.clone(),
         reset: options.reset()?,
         isolation: options.level(),
         is_bounded: options.exit,
     };
-    let mut reader =
-        Reader::of_member(client, options.level(), metadata, terms.reset).with_discovery(discovery);
-    let mut session = Session::new(options.connect.client()?, terms);
+    let mut reader = Reader::of_member(client, options.level(), metadata, membership.reset)
+        .with_discovery(discovery);
+    let mut session = Session::new(options.connect.client()?, membership);
     let mut signals = Stops::listen()?;
     let outcome = read(&mut reader, &mut session, printer, &mut signals).await;
     let finished = tokio::select! {
@@ -103,17 +104,17 @@ async fn read(
     signals: &mut Stops,
 ) -> Result<()> {
     loop {
-        reader.go_on();
+        reader.start_round();
         if printer.is_full() || session.is_done(reader) {
             return Ok(());
         }
         session.act(reader);
-        reader.ask();
+        reader.send_due_requests();
         let wake_at = session.wake_at().min(reader.wake_at());
         tokio::select! {
-            came = reader.next() => {
+            response = reader.next() => {
                 let mut progress = Progress::new();
-                let outcome = reader.settle(came, printer, &mut progress);
+                let outcome = reader.settle(response, printer, &mut progress);
                 session.follow(progress);
                 outcome?;
             }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_platform::collect::CollectTree as _;
 
-use super::member::Part;
+use super::member::TopicIdPartition;
 
 /// The offset after the last printed record, and the group's committed offset.
 #[derive(Clone, Copy, Debug)]
@@ -18,58 +18,67 @@ struct Entry {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Ledger(BTreeMap<Part, Entry>);
+pub(super) struct Ledger(BTreeMap<TopicIdPartition, Entry>);
 
 impl Ledger {
     /// Starts to track a partition. `position` is the group's committed offset or the configured
     /// start.
-    pub(super) fn start(&mut self, part: Part, position: i64, committed: Option<i64>) {
+    pub(super) fn start(
+        &mut self,
+        id_partition: TopicIdPartition,
+        position: i64,
+        committed: Option<i64>,
+    ) {
         let entry = Entry {
             printed: position,
             committed,
         };
-        self.0.insert(part, entry);
+        self.0.insert(id_partition, entry);
     }
 
     /// Records that everything below `next` was printed. Ignores a partition that is no longer
     /// being read.
-    pub(super) fn printed(&mut self, part: Part, next: i64) {
-        if let Some(entry) = self.0.get_mut(&part) {
+    pub(super) fn printed(&mut self, id_partition: TopicIdPartition, next: i64) {
+        if let Some(entry) = self.0.get_mut(&id_partition) {
             entry.printed = entry.printed.max(next);
         }
     }
 
     /// Records that reading has jumped to `position`, where the next member must resume too.
-    pub(super) fn moved(&mut self, part: Part, position: i64) {
-        if let Some(entry) = self.0.get_mut(&part) {
+    pub(super) fn moved(&mut self, id_partition: TopicIdPartition, position: i64) {
+        if let Some(entry) = self.0.get_mut(&id_partition) {
             entry.printed = position;
         }
     }
 
-    pub(super) fn committed(&mut self, part: Part, offset: i64) {
-        if let Some(entry) = self.0.get_mut(&part) {
+    pub(super) fn committed(&mut self, id_partition: TopicIdPartition, offset: i64) {
+        if let Some(entry) = self.0.get_mut(&id_partition) {
             entry.committed = Some(offset);
         }
     }
 
     /// The offsets that need committing in these partitions.
-    pub(super) fn due_of(&self, parts: &BTreeSet<Part>) -> BTreeMap<Part, i64> {
+    pub(super) fn due_of(
+        &self,
+        id_partitions: &BTreeSet<TopicIdPartition>,
+    ) -> BTreeMap<TopicIdPartition, i64> {
         let mut due = self.due();
-        due.retain(|part, _| parts.contains(part));
+        due.retain(|id_partition, _| id_partitions.contains(id_partition));
         due
     }
 
     /// The offsets that need committing.
-    pub(super) fn due(&self) -> BTreeMap<Part, i64> {
+    pub(super) fn due(&self) -> BTreeMap<TopicIdPartition, i64> {
         let due = self.0.iter();
         let due = due.filter(|(_, entry)| entry.committed != Some(entry.printed));
-        due.map(|(part, entry)| (*part, entry.printed))
+        due.map(|(id_partition, entry)| (*id_partition, entry.printed))
             .collect_tree()
     }
 
     /// Stops tracking partitions that this member no longer owns.
-    pub(super) fn forget(&mut self, parts: &BTreeSet<Part>) {
-        self.0.retain(|part, _| !parts.contains(part));
+    pub(super) fn forget(&mut self, id_partitions: &BTreeSet<TopicIdPartition>) {
+        self.0
+            .retain(|id_partition, _| !id_partitions.contains(id_partition));
     }
 }
 
@@ -79,8 +88,8 @@ mod tests {
 
     use super::*;
 
-    const A: Part = (Uuid::from_u128(1), 0);
-    const B: Part = (Uuid::from_u128(1), 1);
+    const A: TopicIdPartition = (Uuid::from_u128(1), 0);
+    const B: TopicIdPartition = (Uuid::from_u128(1), 1);
 
     #[test]
     fn only_what_was_printed_is_due_and_once() {

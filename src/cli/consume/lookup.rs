@@ -31,13 +31,13 @@ pub(super) async fn span(
     isolation: Isolation,
 ) -> Result<Span> {
     let key = [(wanted.topic.to_string(), wanted.partition)];
-    let mut ask = async |at| {
+    let mut query = async |at| {
         let offsets = client.all_offsets(&key, at, isolation).await?;
         let mut offsets = offsets.into_values().flatten();
         offsets.next().context("the broker returned no offset")
     };
     Ok(Span {
-        start: ask(At::Earliest).await?,
-        end: ask(At::Latest).await?,
+        start: query(At::Earliest).await?,
+        end: query(At::Latest).await?,
     })
 }

@@ -13,7 +13,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_wire::Uuid;
 
 /// A topic id and a partition index.
-pub(super) type Part = (Uuid, i32);
+pub(super) type TopicIdPartition = (Uuid, i32);
 
 /// The epoch of a member that has not joined yet.
 const JOINING: i32 = 0;
@@ -22,14 +22,14 @@ const JOINING: i32 = 0;
 pub(super) struct Member {
     epoch: i32,
     /// The partitions that the member is reading.
-    held: BTreeSet<Part>,
+    held: BTreeSet<TopicIdPartition>,
     /// The partitions that the coordinator has assigned to the member.
-    target: BTreeSet<Part>,
-    says: Says,
+    target: BTreeSet<TopicIdPartition>,
+    next_heartbeat: HeartbeatDetail,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Says {
+enum HeartbeatDetail {
     /// The heartbeat only shows that the member is alive.
     Nothing,
     /// The heartbeat reports a change in the member's partitions.
@@ -44,7 +44,7 @@ pub(super) struct Heartbeat {
     /// Whether the heartbeat includes the subscription and the other fields needed for joining.
     pub(super) is_full: bool,
     /// `None` means unchanged.
-    pub(super) held: Option<Vec<Part>>,
+    pub(super) held: Option<Vec<TopicIdPartition>>,
 }
 
 impl Member {
@@ -53,7 +53,7 @@ impl Member {
             epoch: JOINING,
             held: BTreeSet::new(),
             target: BTreeSet::new(),
-            says: Says::Everything,
+            next_heartbeat: HeartbeatDetail::Everything,
         }
     }
 
@@ -65,28 +65,28 @@ impl Member {
         self.epoch != JOINING
     }
 
-    pub(super) fn held(&self) -> &BTreeSet<Part> {
+    pub(super) fn held(&self) -> &BTreeSet<TopicIdPartition> {
         &self.held
     }
 
     /// Whether the member has a change to report before the next heartbeat is due.
     pub(super) fn has_news(&self) -> bool {
-        self.says != Says::Nothing
+        self.next_heartbeat != HeartbeatDetail::Nothing
     }
 
     /// Builds the next heartbeat. Only one may be in flight at a time.
     pub(super) fn heartbeat(&mut self) -> Heartbeat {
-        let says = std::mem::replace(&mut self.says, Says::Nothing);
+        let detail = std::mem::replace(&mut self.next_heartbeat, HeartbeatDetail::Nothing);
         Heartbeat {
             epoch: self.epoch,
-            is_full: says == Says::Everything,
-            held: (says != Says::Nothing).then(|| self.held.iter().copied().collect()),
+            is_full: detail == HeartbeatDetail::Everything,
+            held: (detail != HeartbeatDetail::Nothing).then(|| self.held.iter().copied().collect()),
         }
     }
 
     /// Applies the coordinator's response to a heartbeat. If it has no assignment, the previous one
     /// stays in effect.
-    pub(super) fn accepted(&mut self, epoch: i32, assignment: Option<BTreeSet<Part>>) {
+    pub(super) fn accepted(&mut self, epoch: i32, assignment: Option<BTreeSet<TopicIdPartition>>) {
         self.epoch = epoch;
         if let Some(assignment) = assignment {
             self.target = assignment;
@@ -94,13 +94,13 @@ impl Member {
     }
 
     /// Called when it is unknown whether the coordinator received the heartbeat.
-    pub(super) fn unheard(&mut self) {
-        self.says = Says::Everything;
+    pub(super) fn on_heartbeat_failed(&mut self) {
+        self.next_heartbeat = HeartbeatDetail::Everything;
     }
 
     /// The next heartbeat has to carry a new subscription.
     pub(super) fn resubscribe(&mut self) {
-        self.says = Says::Everything;
+        self.next_heartbeat = HeartbeatDetail::Everything;
     }
 
     /// Resets a member that the coordinator no longer knows. Other members may already be reading
@@ -110,12 +110,12 @@ impl Member {
     }
 
     /// The partitions to release now.
-    pub(super) fn to_release(&self) -> BTreeSet<Part> {
+    pub(super) fn to_release(&self) -> BTreeSet<TopicIdPartition> {
         self.held.difference(&self.target).copied().collect_tree()
     }
 
     /// The partitions to start reading now.
-    pub(super) fn to_start(&self) -> BTreeSet<Part> {
+    pub(super) fn to_start(&self) -> BTreeSet<TopicIdPartition> {
         if self.held.is_subset(&self.target) {
             self.target.difference(&self.held).copied().collect_tree()
         } else {
@@ -124,17 +124,18 @@ impl Member {
     }
 
     /// Called once the member has stopped reading the partitions and has committed their offsets.
-    pub(super) fn released(&mut self, parts: &BTreeSet<Part>) {
-        self.held.retain(|part| !parts.contains(part));
-        self.say_held();
+    pub(super) fn released(&mut self, id_partitions: &BTreeSet<TopicIdPartition>) {
+        self.held
+            .retain(|id_partition| !id_partitions.contains(id_partition));
+        self.report_held();
     }
 
     /// Marks the partition as being read. Returns false if the member should no longer start it.
-    pub(super) fn start(&mut self, part: Part) -> bool {
-        let is_wanted = self.to_start().contains(&part);
+    pub(super) fn start(&mut self, id_partition: TopicIdPartition) -> bool {
+        let is_wanted = self.to_start().contains(&id_partition);
         if is_wanted {
-            self.held.insert(part);
-            self.say_held();
+            self.held.insert(id_partition);
+            self.report_held();
         }
         is_wanted
     }
@@ -144,9 +145,9 @@ impl Member {
         self.has_joined() && self.held == self.target
     }
 
-    fn say_held(&mut self) {
-        if self.says == Says::Nothing {
-            self.says = Says::Held;
+    fn report_held(&mut self) {
+        if self.next_heartbeat == HeartbeatDetail::Nothing {
+            self.next_heartbeat = HeartbeatDetail::Held;
         }
     }
 }
@@ -155,20 +156,20 @@ impl Member {
 mod tests {
     use super::*;
 
-    fn part(index: i32) -> Part {
+    fn id_partition(index: i32) -> TopicIdPartition {
         (Uuid::from_u128(7), index)
     }
 
-    fn parts(indexes: &[i32]) -> BTreeSet<Part> {
-        indexes.iter().copied().map(part).collect()
+    fn id_partitions(indexes: &[i32]) -> BTreeSet<TopicIdPartition> {
+        indexes.iter().copied().map(id_partition).collect()
     }
 
     fn member_of(indexes: &[i32]) -> Member {
         let mut member = Member::new();
         member.heartbeat();
-        member.accepted(1, Some(parts(indexes)));
+        member.accepted(1, Some(id_partitions(indexes)));
         for index in indexes {
-            assert!(member.start(part(*index)));
+            assert!(member.start(id_partition(*index)));
         }
         member.heartbeat();
         member
@@ -188,17 +189,23 @@ mod tests {
     #[test]
     fn nothing_is_taken_before_what_was_revoked_is_given_up() {
         let mut member = member_of(&[0, 1]);
-        member.accepted(2, Some(parts(&[1, 2])));
-        assert_eq!(member.to_release(), parts(&[0]));
-        assert_eq!(member.to_start(), parts(&[]));
-        assert!(!member.start(part(2)), "0 is still read");
+        member.accepted(2, Some(id_partitions(&[1, 2])));
+        assert_eq!(member.to_release(), id_partitions(&[0]));
+        assert_eq!(member.to_start(), id_partitions(&[]));
+        assert!(!member.start(id_partition(2)), "0 is still read");
         assert!(!member.has_news(), "it is not said before it is so");
-        member.released(&parts(&[0]));
+        member.released(&id_partitions(&[0]));
         let said = member.heartbeat();
-        assert_eq!((said.is_full, said.held), (false, Some(vec![part(1)])));
-        assert_eq!(member.to_start(), parts(&[2]));
-        assert!(member.start(part(2)) && member.is_settled());
-        assert_eq!(member.heartbeat().held, Some(vec![part(1), part(2)]));
+        assert_eq!(
+            (said.is_full, said.held),
+            (false, Some(vec![id_partition(1)]))
+        );
+        assert_eq!(member.to_start(), id_partitions(&[2]));
+        assert!(member.start(id_partition(2)) && member.is_settled());
+        assert_eq!(
+            member.heartbeat().held,
+            Some(vec![id_partition(1), id_partition(2)])
+        );
         assert_eq!(member.heartbeat().held, None);
     }
 
@@ -207,17 +214,17 @@ mod tests {
         let mut member = member_of(&[0]);
         member.accepted(2, None);
         assert_eq!((member.epoch(), member.is_settled()), (2, true));
-        member.accepted(3, Some(parts(&[])));
-        assert_eq!(member.to_release(), parts(&[0]));
+        member.accepted(3, Some(id_partitions(&[])));
+        assert_eq!(member.to_release(), id_partitions(&[0]));
     }
 
     #[test]
     fn a_partition_that_is_not_wanted_any_more_is_not_started() {
         let mut member = member_of(&[]);
-        member.accepted(2, Some(parts(&[0])));
-        member.accepted(3, Some(parts(&[1])));
-        assert!(!member.start(part(0)));
-        assert!(member.start(part(1)));
+        member.accepted(2, Some(id_partitions(&[0])));
+        member.accepted(3, Some(id_partitions(&[1])));
+        assert!(!member.start(id_partition(0)));
+        assert!(member.start(id_partition(1)));
     }
 
     #[test]
@@ -232,8 +239,11 @@ mod tests {
     fn what_nobody_answered_is_said_again_in_full() {
         let mut member = member_of(&[0]);
         member.heartbeat();
-        member.unheard();
+        member.on_heartbeat_failed();
         let said = member.heartbeat();
-        assert_eq!((said.is_full, said.held), (true, Some(vec![part(0)])));
+        assert_eq!(
+            (said.is_full, said.held),
+            (true, Some(vec![id_partition(0)]))
+        );
     }
 }

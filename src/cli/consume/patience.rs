@@ -23,7 +23,7 @@ impl Patience {
     }
 
     /// Resets the timer, because the operation has succeeded or is no longer needed.
-    pub(super) fn over(&mut self) {
+    pub(super) fn reset(&mut self) {
         self.0 = None;
     }
 }

@@ -35,7 +35,7 @@ struct Log {
 }
 
 /// The connections and settings needed to look up positions.
-pub(super) struct Asking {
+pub(super) struct PlaceLookup {
     pub(super) client: Client,
     pub(super) link: Arc<Link>,
     pub(super) speaker: Speaker,
@@ -50,7 +50,7 @@ pub(super) struct Asking {
 type Key = (String, i32);
 type Offsets = BTreeMap<Key, Result<i64, ErrorCode>>;
 
-impl Asking {
+impl PlaceLookup {
     pub(super) async fn places(
         mut self,
         partitions: &[GroupPartition],
@@ -61,16 +61,19 @@ impl Asking {
         // Request the log's bounds after the committed offsets. Otherwise a log that grew in
         // between could appear to end before its committed offset.
         let keys: Vec<Key> = partitions.iter().map(key).collect();
-        let starts = self.ask(&keys, At::Earliest, Isolation::ReadUncommitted);
+        let starts = self.query_offsets(&keys, At::Earliest, Isolation::ReadUncommitted);
         let starts = starts.await?;
-        let ends = self.ask(&keys, At::Latest, Isolation::ReadUncommitted);
+        let ends = self.query_offsets(&keys, At::Latest, Isolation::ReadUncommitted);
         let ends = ends.await?;
         let stable_ends = match self.isolation {
             Isolation::ReadUncommitted => ends.clone(),
-            Isolation::ReadCommitted => self.ask(&keys, At::Latest, self.isolation).await?,
+            Isolation::ReadCommitted => {
+                self.query_offsets(&keys, At::Latest, self.isolation)
+                    .await?
+            }
         };
         let place = |key: &Key| {
-            let of = |offsets: &Offsets| offsets.get(key).copied().unwrap_or(UNSAID);
+            let of = |offsets: &Offsets| offsets.get(key).copied().unwrap_or(NO_OFFSET);
             let log = Log {
                 start: of(&starts)?,
                 end: of(&ends)?,
@@ -98,7 +101,7 @@ impl Asking {
     }
 
     /// Does not retry, so that a leader that is not responding does not delay the other partitions.
-    async fn ask(
+    async fn query_offsets(
         &mut self,
         keys: &[Key],
         at: At,
@@ -109,7 +112,7 @@ impl Asking {
             return Err(error);
         }
         let offset_of = |key: &Key| match asked.answers.get(key) {
-            Some(Ok(found)) => found.offset.map_or(UNSAID, Ok),
+            Some(Ok(found)) => found.offset.map_or(NO_OFFSET, Ok),
             Some(Err(code)) => Err(*code),
             None => Err(ErrorCode::LeaderNotAvailable),
         };
@@ -120,9 +123,10 @@ impl Asking {
 
 /// The error for a response without an offset. Every log has a start and an end, so this is
 /// unexpected.
-const UNSAID: Result<i64, ErrorCode> = Err(ErrorCode::UnknownServerError);
+const NO_OFFSET: Result<i64, ErrorCode> = Err(ErrorCode::UnknownServerError);
 
-fn key((topic, index): &GroupPartition) -> Key {
+fn key(partition: &GroupPartition) -> Key {
+    let (topic, index) = partition;
     (topic.name.clone(), *index)
 }
 

@@ -63,7 +63,7 @@ impl FromStr for StartAt {
 pub(crate) struct Bounds {
     pub(crate) start: i64,
     pub(crate) end: i64,
-    /// The first offset at or after the asked timestamp; none when every record is older.
+    /// The first offset at or after the requested timestamp; none when every record is older.
     pub(crate) at_timestamp: Option<i64>,
 }
 

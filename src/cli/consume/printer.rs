@@ -86,17 +86,24 @@ impl Printer {
         let aborted = aborted
             .map(|one| (one.first_offset, one.producer_id))
             .collect();
-        let from = (bytes_of(data), wanted.position);
+        let records = bytes_of(data);
         let mut is_cut = false;
-        for_each_record(&wanted.topic, wanted.partition, from, aborted, |record| {
-            is_cut = wanted.until.is_some_and(|until| record.offset >= until);
-            if !is_cut {
-                self.record(record, None)?;
-                *next = record.offset + 1;
-                is_cut = self.is_full();
-            }
-            Ok(!is_cut)
-        })?;
+        for_each_record(
+            &wanted.topic,
+            wanted.partition,
+            records,
+            wanted.position,
+            aborted,
+            |record| {
+                is_cut = wanted.until.is_some_and(|until| record.offset >= until);
+                if !is_cut {
+                    self.record(record, None)?;
+                    *next = record.offset + 1;
+                    is_cut = self.is_full();
+                }
+                Ok(!is_cut)
+            },
+        )?;
         if !is_cut {
             // The last record may be followed by offsets that have no record.
             *next = next_position(bytes_of(data), wanted.position);
@@ -128,10 +135,11 @@ impl Printer {
         printed: &mut Vec<i64>,
     ) -> Result<bool> {
         let bytes = data.records.as_ref().and_then(Records::as_slice);
-        let (partition, from) = (data.partition_index, (bytes.unwrap_or_default(), 0));
+        let partition = data.partition_index;
+        let records = bytes.unwrap_or_default();
         let mut ranges = data.acquired_records.iter().peekable();
         let mut is_cut = false;
-        for_each_record(topic, partition, from, Vec::new(), |record| {
+        for_each_record(topic, partition, records, 0, Vec::new(), |record| {
             let offset = record.offset;
             while ranges.next_if(|lent| lent.last_offset < offset).is_some() {}
             let Some(lent) = ranges.peek() else {

@@ -22,7 +22,7 @@ use self::receipt::Verdict;
 use self::session::Session;
 use super::Options;
 use super::discovery::{self, Discovery};
-use super::member::Part;
+use super::member::TopicIdPartition;
 use super::patience::Patience;
 use super::printer::Printer;
 use crate::group::share::{self, Start};
@@ -61,7 +61,7 @@ struct Worker<'a> {
     membership: Membership,
     sessions: BTreeMap<i32, Session>,
     /// The maximum number of records to request in the next fetch.
-    appetite: u16,
+    fetch_records_max: u16,
     /// When the latest records arrived.
     last_loan: Option<Instant>,
     /// Whether the latest acknowledgement lacks its confirmation.
@@ -71,7 +71,8 @@ struct Worker<'a> {
 pub(super) async fn run(
     options: &Options,
     group: &str,
-    (mut client, metadata): (Client, Metadata),
+    mut client: Client,
+    metadata: Metadata,
     partitions: Vec<(String, i32)>,
     discovery: Option<Discovery>,
     printer: &mut Printer,
@@ -97,7 +98,7 @@ pub(super) async fn run(
         refreshed_at: Instant::now(),
         membership: Membership::new(group),
         sessions: BTreeMap::new(),
-        appetite: if options.release {
+        fetch_records_max: if options.release {
             RECORDS_PER_FETCH
         } else {
             1
@@ -143,7 +144,7 @@ impl Worker<'_> {
             }
             match self.round(printer, wait).await {
                 Ok(has_records) => {
-                    patience.over();
+                    patience.reset();
                     let is_idle = !has_records && !wait.is_zero();
                     if is_idle && self.is_done(&mut idleness).await? {
                         break;
@@ -180,10 +181,10 @@ impl Worker<'_> {
         }
         let topics: Vec<_> = self.metadata.topics.keys().cloned().collect();
         self.membership.keep(&mut self.client, &topics).await?;
-        let (mut leaders, mut failure) = (BTreeMap::<i32, Vec<Part>>::new(), None);
-        for &part in self.membership.assignment() {
-            match self.leader_of(part) {
-                Ok(leader) => leaders.entry(leader).or_default().push(part),
+        let (mut leaders, mut failure) = (BTreeMap::<i32, Vec<TopicIdPartition>>::new(), None);
+        for &id_partition in self.membership.assignment() {
+            match self.leader_of(id_partition) {
+                Ok(leader) => leaders.entry(leader).or_default().push(id_partition),
                 Err(error) => failure = Some(error.into()),
             }
         }
@@ -193,11 +194,11 @@ impl Worker<'_> {
         }
         let wait = wait / u32::try_from(leaders.len().max(1))?;
         let mut has_records = false;
-        for (leader, parts) in leaders {
+        for (leader, id_partitions) in leaders {
             if printer.is_full() {
                 break;
             }
-            match self.visit(leader, parts, wait, printer).await {
+            match self.visit(leader, id_partitions, wait, printer).await {
                 Ok(has_some) => has_records |= has_some,
                 Err(error) if may_pass(&error) => failure = Some(error),
                 Err(error) => return Err(error),
@@ -206,7 +207,8 @@ impl Worker<'_> {
         failure.map_or(Ok(has_records), Err)
     }
 
-    fn leader_of(&self, (id, partition): Part) -> Result<i32, ClientError> {
+    fn leader_of(&self, id_partition: TopicIdPartition) -> Result<i32, ClientError> {
+        let (id, partition) = id_partition;
         let topic = self
             .metadata
             .topics
@@ -224,7 +226,7 @@ impl Worker<'_> {
     async fn visit(
         &mut self,
         leader: i32,
-        parts: Vec<Part>,
+        id_partitions: Vec<TopicIdPartition>,
         wait: Duration,
         printer: &mut Printer,
     ) -> Result<bool> {
@@ -234,7 +236,12 @@ impl Worker<'_> {
             .entry(leader)
             .or_insert_with(|| Session::new(&self.membership));
         let answer = session
-            .fetch(&link, parts, printer.room(self.appetite), wait)
+            .fetch(
+                &link,
+                id_partitions,
+                printer.room(self.fetch_records_max),
+                wait,
+            )
             .await?;
         let verdict = match (self.options.release, self.options.reject) {
             (true, _) => Verdict::Release,
@@ -247,8 +254,8 @@ impl Worker<'_> {
         let has_records = !topics.is_empty();
         if has_records {
             self.last_loan = Some(received);
-            self.appetite = if received.elapsed() < SLOW_OUTPUT {
-                RECORDS_PER_FETCH.min(self.appetite * 2)
+            self.fetch_records_max = if received.elapsed() < SLOW_OUTPUT {
+                RECORDS_PER_FETCH.min(self.fetch_records_max * 2)
             } else {
                 1
             };

@@ -39,7 +39,7 @@ impl Range {
         partitions: Vec<(String, i32)>,
     ) -> Result<BTreeMap<Key, Cursor>> {
         let level = self.isolation.unwrap_or_default();
-        let mut ask = async |at: Option<At>, level| match at {
+        let mut query = async |at: Option<At>, level| match at {
             Some(at) => client.all_offsets(&partitions, at, level).await,
             None => Ok(ListedOffsets::new()),
         };
@@ -48,15 +48,15 @@ impl Range {
         let needs_end = !matches!(self.start, StartAt::Start | StartAt::Offset(_));
         let is_bounded = self.until.is_some();
         let is_committed = level == Isolation::ReadCommitted;
-        let starts = ask(needs_start.then_some(At::Earliest), level).await?;
+        let starts = query(needs_start.then_some(At::Earliest), level).await?;
         // Request the last stable offset last, so that it lags only if a transaction is open, and
         // not because the log grew in between.
         let latest = (is_bounded || needs_end && !is_committed).then_some(At::Latest);
-        let high_watermarks = ask(latest, Isolation::ReadUncommitted).await?;
+        let high_watermarks = query(latest, Isolation::ReadUncommitted).await?;
         let latest = (is_bounded || needs_end && is_committed).then_some(At::Latest);
-        let stable_ends = ask(latest, Isolation::ReadCommitted).await?;
-        let start_times = ask(time_of(self.start), level).await?;
-        let until_times = ask(self.until.and_then(time_of), level).await?;
+        let stable_ends = query(latest, Isolation::ReadCommitted).await?;
+        let start_times = query(time_of(self.start), level).await?;
+        let until_times = query(self.until.and_then(time_of), level).await?;
 
         let (mut cursors, mut bounded) = (BTreeMap::new(), Vec::new());
         for key in partitions {

@@ -27,7 +27,7 @@ use super::discovery::{self, Discovery};
 use super::fetch::{Fetched, Wanted, fetch};
 use super::format::Shown;
 use super::lookup::{self, Listed};
-use super::member::Part;
+use super::member::TopicIdPartition;
 use super::patience::Patience;
 use super::printer::{Printer, Style, bytes_of};
 use super::records::next_position;
@@ -35,15 +35,15 @@ use crate::say;
 use crate::stops::Stops;
 
 /// The response to one of the reader's requests.
-pub(super) enum Came {
+pub(super) enum Response {
     Fetched(Fetched),
     Listed(Listed),
-    /// The start and end offsets of a log whose leader rejected the fetch position.
+    /// The start and end offsets of a log whose leader refused the fetch position.
     Span(Wanted, Result<Span>),
 }
 
 /// The progress made in each partition.
-pub(super) type Progress = Vec<(Part, Step)>;
+pub(super) type Progress = Vec<(TopicIdPartition, Step)>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -62,9 +62,9 @@ pub(crate) struct Reader {
     metadata_at: Option<MonoMillis>,
     is_listing: bool,
     /// Tracks how long metadata requests have been failing.
-    unlisted: Patience,
+    metadata_patience: Patience,
     cursors: BTreeMap<Key, Cursor>,
-    in_flight: JoinSet<Came>,
+    in_flight: JoinSet<Response>,
     /// The brokers that have a fetch in flight.
     busy: Vec<i32>,
     rounds: u64,
@@ -88,7 +88,7 @@ impl Reader {
             metadata,
             metadata_at: None,
             is_listing: false,
-            unlisted: Patience::default(),
+            metadata_patience: Patience::default(),
             cursors,
             in_flight: JoinSet::new(),
             busy: Vec::new(),
@@ -128,14 +128,14 @@ impl Reader {
     pub(super) async fn run(mut self, printer: &mut Printer) -> Result<()> {
         let mut stops = Stops::listen()?;
         loop {
-            self.go_on();
+            self.start_round();
             if self.is_idle() || printer.is_full() {
                 return Ok(());
             }
-            self.ask();
+            self.send_due_requests();
             let wake_at = self.wake_at();
             tokio::select! {
-                came = self.next() => self.settle(came, printer, &mut Progress::new())?,
+                response = self.next() => self.settle(response, printer, &mut Progress::new())?,
                 () = pause(wake_at) => {}
                 () = stops.next() => return Ok(()),
             }
@@ -153,7 +153,7 @@ impl Reader {
     }
 
     /// Starts a new round by dropping the partitions that have been read to their end.
-    pub(super) fn go_on(&mut self) {
+    pub(super) fn start_round(&mut self) {
         self.cursors.retain(|_, cursor| !cursor.is_done());
     }
 
@@ -169,7 +169,7 @@ impl Reader {
     }
 
     /// Waits for the next response. Never completes while no request is in flight.
-    pub(super) async fn next(&mut self) -> Came {
+    pub(super) async fn next(&mut self) -> Response {
         match self.in_flight.join_next().await {
             // A panic in a task is a bug in this program, so propagate it.
             Some(done) => {
@@ -212,7 +212,7 @@ impl Reader {
     }
 
     /// Sends the requests that are due.
-    pub(super) fn ask(&mut self) {
+    pub(super) fn send_due_requests(&mut self) {
         let is_due = self.metadata_at.is_some_and(|at| at <= clock::mono());
         if is_due && !self.is_listing {
             self.metadata_at = None;
@@ -220,7 +220,7 @@ impl Reader {
             let names = self.discovery.is_none().then(|| self.names.clone());
             let listed = lookup::list(self.client.clone(), names);
             self.in_flight
-                .spawn(async move { Came::Listed(listed.await) });
+                .spawn(async move { Response::Listed(listed.await) });
         }
         self.dispatch();
     }
@@ -260,7 +260,7 @@ impl Reader {
             let wanted = wanted.into_iter().map(|(_, wanted)| wanted).collect();
             let fetched = fetch(leader, link, wanted, self.isolation);
             self.in_flight
-                .spawn(async move { Came::Fetched(fetched.await) });
+                .spawn(async move { Response::Fetched(fetched.await) });
             self.busy.push(leader);
         }
         if !has_all_leaders {
@@ -269,7 +269,8 @@ impl Reader {
     }
 
     /// Returns the topic's id and the partition's leader, if the client knows that broker.
-    fn leader_of(&self, (name, partition): &Key) -> Option<(Uuid, i32)> {
+    fn leader_of(&self, key: &Key) -> Option<(Uuid, i32)> {
+        let (name, partition) = key;
         let topic = self.metadata.topics.get(&**name)?;
         let leader = topic.partitions.get(partition)?.leader?;
         let is_known = self.client.broker(leader).is_ok();
@@ -279,14 +280,14 @@ impl Reader {
     /// Handles a response and prints its records. Updates `progress` even if it returns an error.
     pub(super) fn settle(
         &mut self,
-        came: Came,
+        response: Response,
         printer: &mut Printer,
         progress: &mut Progress,
     ) -> Result<()> {
-        match came {
-            Came::Fetched(fetched) => self.fetched(fetched, printer, progress),
-            Came::Listed(listed) => self.listed(listed),
-            Came::Span(wanted, span) => self.located(&wanted, span, progress),
+        match response {
+            Response::Fetched(fetched) => self.fetched(fetched, printer, progress),
+            Response::Listed(listed) => self.listed(listed),
+            Response::Span(wanted, span) => self.located(&wanted, span, progress),
         }
     }
 
@@ -313,7 +314,7 @@ impl Reader {
         let outcome = served.into_iter().try_for_each(|(wanted, data)| {
             let mut next = wanted.position;
             let outcome = printer.print(wanted, data, &mut next);
-            printed.push((wanted.part(), Step::Printed(next)));
+            printed.push((wanted.id_partition(), Step::Printed(next)));
             outcome
         });
         // The records before an error are printed too. They count as progress only after the flush.
@@ -349,7 +350,7 @@ impl Reader {
                     continue;
                 }
                 cursor.is_proven = true;
-                cursor.trouble.over();
+                cursor.patience.reset();
                 let bytes = bytes_of(data);
                 let is_withheld = is_empty && wanted.position < data.last_stable_offset;
                 if cursor.note_fetch(is_withheld, clock::mono()) {
@@ -402,7 +403,7 @@ impl Reader {
         let (client, isolation) = (self.client.clone(), self.isolation);
         self.in_flight.spawn(async move {
             let span = lookup::span(client, &wanted, isolation).await;
-            Came::Span(wanted, span)
+            Response::Span(wanted, span)
         });
     }
 
@@ -439,7 +440,7 @@ impl Reader {
         // The records up to the old end may never come again.
         cursor.until = cursor.until.map(|until| until.min(span.end));
         say_moved(&wanted.key(), from, to);
-        progress.push((wanted.part(), Step::Moved(to)));
+        progress.push((wanted.id_partition(), Step::Moved(to)));
         Ok(())
     }
 
@@ -449,12 +450,12 @@ impl Reader {
             Ok(listed) => listed,
             Err(error) if error.is_transient() => {
                 self.want_metadata();
-                return self.unlisted.failed(self.client.timeout(), &error);
+                return self.metadata_patience.failed(self.client.timeout(), &error);
             }
             Err(error) => return Err(error.into()),
         };
         self.metadata = self.follow_topics(metadata)?;
-        self.unlisted.over();
+        self.metadata_patience.reset();
         self.client = client;
         for cursor in self.cursors.values_mut() {
             cursor.waits_for = cursor.waits_for.filter(|wait| *wait != Wait::Metadata);
@@ -468,7 +469,7 @@ impl Reader {
         for key in leaderless {
             if let Some(cursor) = self.cursors.get_mut(&key) {
                 let why = format!("{}-{} has no leader", key.0, key.1);
-                cursor.trouble.failed(limit, &why)?;
+                cursor.patience.failed(limit, &why)?;
             }
         }
         Ok(())
@@ -508,7 +509,7 @@ impl Reader {
             return Ok(());
         };
         cursor.waits_for = Some(Wait::Metadata);
-        cursor.trouble.failed(limit, why)
+        cursor.patience.failed(limit, why)
     }
 }
 
@@ -532,7 +533,8 @@ fn find<'w>(
 }
 
 /// Warns that the position has moved because the log was truncated or replaced.
-pub(super) fn say_moved((topic, index): &Key, from: i64, to: i64) {
+pub(super) fn say_moved(key: &Key, from: i64, to: i64) {
+    let (topic, index) = key;
     say(&format!(
         "warning: offset {from} of {topic}-{index} no longer exists; continuing at offset {to}"
     ));
@@ -588,16 +590,16 @@ mod tests {
         };
         // Partition 0 is not being read, and partition 1 has moved to another position.
         let mut reader = reader(1, 5);
-        let asked = [wanted(0, 10), wanted(1, 10)];
-        assert!(reader.advance(&asked, &response).unwrap().is_empty());
-        for wanted in &asked {
+        let requested = [wanted(0, 10), wanted(1, 10)];
+        assert!(reader.advance(&requested, &response).unwrap().is_empty());
+        for wanted in &requested {
             let mut progress = Progress::new();
             let span = Err(anyhow::anyhow!("no leader"));
             reader.located(wanted, span, &mut progress).unwrap();
             assert_eq!(progress, []);
         }
-        let asked = [wanted(1, 5)];
-        assert!(reader.advance(&asked, &response).is_err());
+        let requested = [wanted(1, 5)];
+        assert!(reader.advance(&requested, &response).is_err());
     }
 
     fn metadata(id: Uuid) -> Metadata {
@@ -635,7 +637,7 @@ mod tests {
         reader
             .located(&wanted(0, 100), Ok(span), &mut Progress::new())
             .unwrap();
-        reader.go_on();
+        reader.start_round();
         assert!(reader.is_idle());
     }
 

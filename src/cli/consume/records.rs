@@ -39,7 +39,8 @@ pub(super) fn next_position(records: &[u8], position: i64) -> i64 {
 pub(super) fn for_each_record(
     topic: &str,
     partition: i32,
-    (records, position): (&[u8], i64),
+    records: &[u8],
+    position: i64,
     mut aborted: Aborted,
     mut each: impl FnMut(&Shown<'_>) -> Result<bool>,
 ) -> Result<()> {
@@ -178,7 +179,7 @@ mod tests {
 
     fn values(records: &[u8], position: i64, aborted: Aborted) -> Vec<String> {
         let mut values = Vec::new();
-        for_each_record("t", 0, (records, position), aborted, |record| {
+        for_each_record("t", 0, records, position, aborted, |record| {
             values.push(String::from_utf8_lossy(record.value.unwrap()).into_owned());
             Ok(true)
         })
@@ -230,7 +231,7 @@ mod tests {
     fn a_damaged_batch_is_an_error_not_a_record() {
         let mut records = batch(0, None, &["a"]);
         *records.last_mut().unwrap() ^= 1;
-        let read = for_each_record("t", 0, (&records, 0), Vec::new(), |_| Ok(true));
+        let read = for_each_record("t", 0, &records, 0, Vec::new(), |_| Ok(true));
         assert!(read.unwrap_err().to_string().contains("wrong checksum"));
     }
 }

@@ -30,9 +30,9 @@ use tokio::task::JoinSet;
 use super::calls::{self, Done, Offsets, Verdict, verdict};
 use super::cursor::{Cursor, Key};
 use super::ledger::Ledger;
-use super::member::{Member, Part};
+use super::member::{Member, TopicIdPartition};
 use super::patience::Patience;
-use super::place::{Asking, Place, Places};
+use super::place::{Place, PlaceLookup, Places};
 use super::reader::{Progress, Reader, Step, pause, say_moved};
 use crate::say;
 
@@ -52,7 +52,7 @@ const LEAVING: i32 = -1;
 const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The membership options from the command line.
-pub(super) struct Terms {
+pub(super) struct MembershipOptions {
     pub(super) group: String,
     pub(super) topics: Vec<String>,
     /// Where to start without a committed offset.
@@ -63,28 +63,28 @@ pub(super) struct Terms {
 }
 
 pub(super) struct Session {
-    terms: Terms,
-    /// The topics of `terms`, until the reader discovers others.
+    options: MembershipOptions,
+    /// The topics of `options`, until the reader discovers others.
     subscription: Vec<String>,
     client: Client,
     member_id: String,
     member: Member,
     /// The topic name and index of each partition that the member has taken.
-    names: BTreeMap<Part, Key>,
+    names: BTreeMap<TopicIdPartition, Key>,
     ledger: Ledger,
     coordinator: Option<Coordinator>,
     calls: JoinSet<Done>,
-    on_way: OnWay,
+    in_flight: InFlight,
     timing: Timing,
     /// The partitions that were last reported to the user.
-    told: Option<BTreeSet<Part>>,
+    reported: Option<BTreeSet<TopicIdPartition>>,
     is_leaving: bool,
 }
 
 /// Which calls are in flight.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "four independent calls")]
-struct OnWay {
+struct InFlight {
     find: bool,
     heartbeat: bool,
     commit: bool,
@@ -98,18 +98,18 @@ struct Timing {
     /// No call is made before this time, because one has just failed.
     retry_at: MonoMillis,
     /// How long heartbeats, commits and position lookups, respectively, have been failing.
-    unheard: Patience,
-    uncommitted: Patience,
-    unplaced: BTreeMap<Part, Patience>,
+    heartbeat_patience: Patience,
+    commit_patience: Patience,
+    place_patience: BTreeMap<TopicIdPartition, Patience>,
     empty_since: Option<MonoMillis>,
 }
 
 impl Session {
-    pub(super) fn new(client: Client, terms: Terms) -> Self {
+    pub(super) fn new(client: Client, options: MembershipOptions) -> Self {
         let now = clock::mono();
         Self {
-            subscription: terms.topics.clone(),
-            terms,
+            subscription: options.topics.clone(),
+            options,
             client,
             member_id: Uuid::new_v4().to_string(),
             member: Member::new(),
@@ -117,28 +117,28 @@ impl Session {
             ledger: Ledger::default(),
             coordinator: None,
             calls: JoinSet::new(),
-            on_way: OnWay::default(),
+            in_flight: InFlight::default(),
             timing: Timing {
                 interval: INTERVAL,
                 heartbeat_at: now,
                 commit_at: now,
                 retry_at: now,
-                unheard: Patience::default(),
-                uncommitted: Patience::default(),
-                unplaced: BTreeMap::new(),
+                heartbeat_patience: Patience::default(),
+                commit_patience: Patience::default(),
+                place_patience: BTreeMap::new(),
                 empty_since: None,
             },
-            told: None,
+            reported: None,
             is_leaving: false,
         }
     }
 
     /// Records the reader's progress in the ledger.
     pub(super) fn follow(&mut self, progress: Progress) {
-        for (part, step) in progress {
+        for (id_partition, step) in progress {
             match step {
-                Step::Printed(next) => self.ledger.printed(part, next),
-                Step::Moved(position) => self.ledger.moved(part, position),
+                Step::Printed(next) => self.ledger.printed(id_partition, next),
+                Step::Moved(position) => self.ledger.moved(id_partition, position),
             }
         }
     }
@@ -161,14 +161,14 @@ impl Session {
         self.drop_replaced(reader);
         self.release(reader);
         self.start(reader);
-        self.settle_patience();
+        self.reset_unneeded_patience();
         if now >= self.timing.commit_at {
             self.commit(self.ledger.due());
         }
         if now >= self.timing.heartbeat_at || self.member.has_news() {
             self.beat();
         }
-        self.tell();
+        self.report_assignment();
     }
 
     /// Waits for the next call to finish. Never completes while no call is in flight.
@@ -198,7 +198,7 @@ impl Session {
             if self.may_beat() {
                 wake_at = wake_at.min(heartbeat_at);
             }
-            if !self.on_way.commit && !self.ledger.due().is_empty() {
+            if !self.in_flight.commit && !self.ledger.due().is_empty() {
                 wake_at = wake_at.min(commit_at);
             }
         }
@@ -208,7 +208,7 @@ impl Session {
     /// Whether a bounded reader has read all its assigned partitions, or has had no assignment for
     /// the whole timeout.
     pub(super) fn is_done(&mut self, reader: &Reader) -> bool {
-        if !self.terms.is_bounded || !self.member.is_settled() {
+        if !self.options.is_bounded || !self.member.is_settled() {
             return false;
         }
         if !self.member.held().is_empty() {
@@ -231,13 +231,13 @@ impl Session {
             Err(_) => bail!(
                 "group {}: the last offsets could not be committed within --timeout; records \
                  printed since the last commit will be read again",
-                self.terms.group
+                self.options.group
             ),
         }
     }
 
     async fn settle_all(&mut self, reader: &mut Reader) -> Result<()> {
-        while self.on_way.commit || !self.ledger.due().is_empty() {
+        while self.in_flight.commit || !self.ledger.due().is_empty() {
             self.act(reader);
             let wake_at = self.wake_at();
             tokio::select! {
@@ -253,7 +253,7 @@ impl Session {
             return;
         };
         let request = ConsumerGroupHeartbeatRequest {
-            group_id: self.terms.group.as_str().into(),
+            group_id: self.options.group.as_str().into(),
             member_id: self.member_id.as_str().into(),
             member_epoch: LEAVING,
             ..ConsumerGroupHeartbeatRequest::default()
@@ -266,20 +266,20 @@ impl Session {
     pub(super) fn settle(&mut self, done: Done, reader: &mut Reader) -> Result<()> {
         match done {
             Done::Found(found) => {
-                self.on_way.find = false;
+                self.in_flight.find = false;
                 self.found(found)
             }
             Done::Heartbeat(outcome) => {
-                self.on_way.heartbeat = false;
-                self.heard(outcome, reader)
+                self.in_flight.heartbeat = false;
+                self.on_heartbeat_response(outcome, reader)
             }
             Done::Commit(offsets, outcomes) => {
-                self.on_way.commit = false;
+                self.in_flight.commit = false;
                 self.committed(&offsets, outcomes)
             }
-            Done::Places(asked, places) => {
-                self.on_way.places = false;
-                self.placed(&asked, places, reader)
+            Done::Places(requested, places) => {
+                self.in_flight.places = false;
+                self.on_places_response(&requested, places, reader)
             }
         }
     }
@@ -288,15 +288,15 @@ impl Session {
 /// Sending requests.
 impl Session {
     fn find(&mut self) {
-        if !std::mem::replace(&mut self.on_way.find, true) {
-            let (client, group) = (self.client.clone(), self.terms.group.clone());
+        if !std::mem::replace(&mut self.in_flight.find, true) {
+            let (client, group) = (self.client.clone(), self.options.group.clone());
             self.calls.spawn(calls::find(client, group));
         }
     }
 
     /// A member that is leaving does not rejoin.
     fn may_beat(&self) -> bool {
-        !self.on_way.heartbeat && (self.member.has_joined() || !self.is_leaving)
+        !self.in_flight.heartbeat && (self.member.has_joined() || !self.is_leaving)
     }
 
     fn beat(&mut self) {
@@ -304,74 +304,78 @@ impl Session {
             return;
         };
         let link = coordinator.link.clone();
-        let says = self.member.heartbeat();
+        let heartbeat = self.member.heartbeat();
         let names = || self.subscription.iter().map(|name| name.clone().into());
         let request = ConsumerGroupHeartbeatRequest {
-            group_id: self.terms.group.clone().into(),
+            group_id: self.options.group.clone().into(),
             member_id: self.member_id.clone().into(),
-            member_epoch: says.epoch,
-            rebalance_timeout_ms: if says.is_full {
+            member_epoch: heartbeat.epoch,
+            rebalance_timeout_ms: if heartbeat.is_full {
                 REBALANCE_TIMEOUT_MS
             } else {
                 -1
             },
-            subscribed_topic_names: says.is_full.then(|| names().collect()),
-            topic_partitions: says.held.as_deref().map(by_topic),
+            subscribed_topic_names: heartbeat.is_full.then(|| names().collect()),
+            topic_partitions: heartbeat.held.as_deref().map(by_topic),
             ..ConsumerGroupHeartbeatRequest::default()
         };
         self.calls.spawn(calls::beat(link, request));
-        self.on_way.heartbeat = true;
+        self.in_flight.heartbeat = true;
         self.timing.heartbeat_at = clock::mono().saturating_add(self.timing.interval);
     }
 
     fn speaker(&self) -> Speaker {
         Speaker {
-            group: self.terms.group.clone(),
+            group: self.options.group.clone(),
             member: Some((self.member_id.clone(), self.member.epoch())),
         }
     }
 
-    fn commit(&mut self, due: BTreeMap<Part, i64>) {
-        if due.is_empty() || self.on_way.commit {
+    fn commit(&mut self, due: BTreeMap<TopicIdPartition, i64>) {
+        if due.is_empty() || self.in_flight.commit {
             return;
         }
         let Some(coordinator) = &self.coordinator else {
             return;
         };
         let link = coordinator.link.clone();
-        let named = due.into_iter().filter_map(|(part, offset)| {
-            let (name, _) = self.names.get(&part)?;
-            Some((group_partition(name, part), offset))
+        let named = due.into_iter().filter_map(|(id_partition, offset)| {
+            let (name, _) = self.names.get(&id_partition)?;
+            Some((group_partition(name, id_partition), offset))
         });
         let offsets: Offsets = named.collect_tree();
         self.calls
             .spawn(calls::commit(link, self.speaker(), offsets));
-        self.on_way.commit = true;
+        self.in_flight.commit = true;
     }
 
     /// Stops reading the revoked partitions, commits their offsets, and then releases them.
     fn release(&mut self, reader: &mut Reader) {
-        let parts = self.member.to_release();
-        if parts.is_empty() {
+        let id_partitions = self.member.to_release();
+        if id_partitions.is_empty() {
             return;
         }
-        for key in parts.iter().filter_map(|part| self.names.get(part)) {
+        for key in id_partitions
+            .iter()
+            .filter_map(|id_partition| self.names.get(id_partition))
+        {
             reader.stop(key);
         }
-        let due = self.ledger.due_of(&parts);
+        let due = self.ledger.due_of(&id_partitions);
         if !due.is_empty() {
             self.commit(due);
-        } else if !self.on_way.commit {
-            self.member.released(&parts);
-            self.ledger.forget(&parts);
-            self.names.retain(|part, _| !parts.contains(part));
+        } else if !self.in_flight.commit {
+            self.member.released(&id_partitions);
+            self.ledger.forget(&id_partitions);
+            self.names
+                .retain(|id_partition, _| !id_partitions.contains(id_partition));
         }
     }
 
     /// Looks up the start positions of newly assigned partitions.
     fn start(&mut self, reader: &mut Reader) {
-        let parts = self.member.to_start();
-        if parts.is_empty() || self.on_way.places || self.is_leaving {
+        let id_partitions = self.member.to_start();
+        if id_partitions.is_empty() || self.in_flight.places || self.is_leaving {
             return;
         }
         let Some(coordinator) = &self.coordinator else {
@@ -379,9 +383,9 @@ impl Session {
         };
         let link = coordinator.link.clone();
         let mut partitions = Vec::new();
-        for part in parts {
-            match reader.name_of(part.0) {
-                Some(name) => partitions.push(group_partition(name, part)),
+        for id_partition in id_partitions {
+            match reader.name_of(id_partition.0) {
+                Some(name) => partitions.push(group_partition(name, id_partition)),
                 // The coordinator knows the topic before this command does.
                 None => reader.want_metadata(),
             }
@@ -389,17 +393,17 @@ impl Session {
         if partitions.is_empty() {
             return;
         }
-        let asking = Asking {
+        let lookup = PlaceLookup {
             client: self.client.clone(),
             link,
             speaker: self.speaker(),
-            reset: self.terms.reset,
-            first_topics: self.terms.topics.clone(),
-            isolation: self.terms.isolation,
-            is_bounded: self.terms.is_bounded,
+            reset: self.options.reset,
+            first_topics: self.options.topics.clone(),
+            isolation: self.options.isolation,
+            is_bounded: self.options.is_bounded,
         };
-        self.calls.spawn(calls::places(asking, partitions));
-        self.on_way.places = true;
+        self.calls.spawn(calls::places(lookup, partitions));
+        self.in_flight.places = true;
     }
 
     /// Stops reading a topic that was deleted and recreated. The coordinator will soon revoke the
@@ -413,22 +417,27 @@ impl Session {
     }
 
     /// Resets the failure timers of position lookups and commits that are no longer needed.
-    fn settle_patience(&mut self) {
-        let parts = self.member.to_start();
-        self.timing.unplaced.retain(|part, _| parts.contains(part));
+    fn reset_unneeded_patience(&mut self) {
+        let id_partitions = self.member.to_start();
+        self.timing
+            .place_patience
+            .retain(|id_partition, _| id_partitions.contains(id_partition));
         if self.ledger.due().is_empty() {
-            self.timing.uncommitted.over();
+            self.timing.commit_patience.reset();
         }
     }
 
-    fn tell(&mut self) {
+    fn report_assignment(&mut self) {
         let held = self.member.held();
-        if !self.member.is_settled() || self.told.as_ref() == Some(held) || self.is_leaving {
+        if !self.member.is_settled() || self.reported.as_ref() == Some(held) || self.is_leaving {
             return;
         }
-        let group = &self.terms.group;
+        let group = &self.options.group;
         let mut topics = BTreeMap::<&str, Vec<String>>::new();
-        for (name, index) in held.iter().filter_map(|part| self.names.get(part)) {
+        for (name, index) in held
+            .iter()
+            .filter_map(|id_partition| self.names.get(id_partition))
+        {
             topics.entry(name).or_default().push(index.to_string());
         }
         let topics = topics.iter();
@@ -439,7 +448,7 @@ impl Session {
             )),
             topics => say(&format!("group {group}: reading {topics}")),
         }
-        self.told = Some(held.clone());
+        self.reported = Some(held.clone());
     }
 }
 
@@ -453,14 +462,14 @@ impl Session {
                 Ok(())
             }
             Err(ClientError::Refused { code, .. }) if verdict(code) != Verdict::Final => {
-                self.unheard(&Said(code))
+                self.on_heartbeat_failed(&Said(code))
             }
-            Err(error) if error.is_transient() => self.unheard(&error),
+            Err(error) if error.is_transient() => self.on_heartbeat_failed(&error),
             Err(error) => Err(error.into()),
         }
     }
 
-    fn heard(
+    fn on_heartbeat_response(
         &mut self,
         outcome: Result<Answer<ConsumerGroupHeartbeatRequest<'static>>, ClientError>,
         reader: &mut Reader,
@@ -468,20 +477,20 @@ impl Session {
         let answer = match outcome {
             Ok(answer) => answer,
             Err(ClientError::NoCommonVersion { address, .. }) => bail!(no_protocol(&address)),
-            Err(error) if error.is_transient() => return self.unheard(&error),
+            Err(error) if error.is_transient() => return self.on_heartbeat_failed(&error),
             Err(error) => return Err(error.into()),
         };
         let response = answer.decode()?;
         match response.error_code {
             ErrorCode::None => {
-                self.timing.unheard.over();
+                self.timing.heartbeat_patience.reset();
                 let millis = u64::try_from(response.heartbeat_interval_ms).unwrap_or_default();
                 self.timing.interval = Duration::from_millis(millis).max(INTERVAL_MIN);
                 self.timing.heartbeat_at = clock::mono().saturating_add(self.timing.interval);
                 if let Some(id) = response.member_id {
                     self.member_id = id.into_owned();
                 }
-                let assignment = response.assignment.as_ref().map(parts_of);
+                let assignment = response.assignment.as_ref().map(assigned_partitions);
                 self.member.accepted(response.member_epoch, assignment);
                 Ok(())
             }
@@ -500,7 +509,7 @@ impl Session {
                     self.fenced(reader);
                     Ok(())
                 }
-                Verdict::Elsewhere | Verdict::Later => self.unheard(&Said(code)),
+                Verdict::Elsewhere | Verdict::Later => self.on_heartbeat_failed(&Said(code)),
                 Verdict::Gone | Verdict::Final => {
                     bail!(self.refusal(code, response.error_message.as_deref()))
                 }
@@ -511,17 +520,17 @@ impl Session {
     fn refusal(&self, code: ErrorCode, message: Option<&str>) -> String {
         let message = message.filter(|text| !text.is_empty());
         let message = message.unwrap_or_else(|| code.message());
-        format!("group {}: {message} ({})", self.terms.group, code.name())
+        format!("group {}: {message} ({})", self.options.group, code.name())
     }
 
     /// Handles a failed heartbeat or coordinator lookup. Forgets the coordinator, because it may
     /// have moved to another broker.
-    fn unheard(&mut self, why: &dyn fmt::Display) -> Result<()> {
-        self.member.unheard();
+    fn on_heartbeat_failed(&mut self, why: &dyn fmt::Display) -> Result<()> {
+        self.member.on_heartbeat_failed();
         self.coordinator = None;
         self.pause();
         let limit = self.client.timeout();
-        self.timing.unheard.failed(limit, why)
+        self.timing.heartbeat_patience.failed(limit, why)
     }
 
     fn pause(&mut self) {
@@ -535,12 +544,12 @@ impl Session {
         self.names.clear();
         self.ledger = Ledger::default();
         self.member.fenced();
-        self.settle_patience();
-        self.told = None;
+        self.reset_unneeded_patience();
+        self.reported = None;
         say(&format!(
             "warning: group {} has removed this member and reassigned its partitions; records \
              printed since the last commit may be read again",
-            self.terms.group
+            self.options.group
         ));
     }
 
@@ -555,43 +564,43 @@ impl Session {
             Err(error) if error.is_transient() => {
                 self.coordinator = None;
                 self.pause();
-                return self.timing.uncommitted.failed(limit, &error);
+                return self.timing.commit_patience.failed(limit, &error);
             }
             Err(error) => return Err(error.into()),
         };
-        let mut trouble = None;
+        let mut retry_code = None;
         for ((topic, index), offset) in offsets {
             let code = outcomes.get(&(topic.name.clone(), *index)).copied();
             let code = code.unwrap_or(ErrorCode::UnknownServerError);
-            let part = (topic.id, *index);
+            let id_partition = (topic.id, *index);
             match verdict(code) {
-                _ if !code.is_error() => self.ledger.committed(part, *offset),
+                _ if !code.is_error() => self.ledger.committed(id_partition, *offset),
                 // The topic was deleted, so nobody will need this offset.
-                Verdict::Gone => self.ledger.committed(part, *offset),
+                Verdict::Gone => self.ledger.committed(id_partition, *offset),
                 Verdict::Final => bail!("commit {}-{index}: {}", topic.name, Said(code)),
                 Verdict::Elsewhere => {
                     self.coordinator = None;
-                    trouble = Some(code);
+                    retry_code = Some(code);
                 }
                 // The next heartbeat shows whether the member was fenced.
                 Verdict::Fenced | Verdict::Later => {
                     self.timing.heartbeat_at = clock::mono();
-                    trouble = Some(code);
+                    retry_code = Some(code);
                 }
             }
         }
-        if let Some(code) = trouble {
+        if let Some(code) = retry_code {
             self.pause();
-            return self.timing.uncommitted.failed(limit, &Said(code));
+            return self.timing.commit_patience.failed(limit, &Said(code));
         }
-        self.timing.uncommitted.over();
+        self.timing.commit_patience.reset();
         self.timing.commit_at = clock::mono().saturating_add(COMMIT_EVERY);
         Ok(())
     }
 
-    fn placed(
+    fn on_places_response(
         &mut self,
-        asked: &[GroupPartition],
+        requested: &[GroupPartition],
         places: Result<Places, ClientError>,
         reader: &mut Reader,
     ) -> Result<()> {
@@ -620,8 +629,8 @@ impl Session {
             error if error.is_transient() => self.coordinator = None,
             _ => return Err(error.into()),
         }
-        let mut asked = asked.iter();
-        asked.try_for_each(|partition| self.unplaced(partition, &error))
+        let mut requested = requested.iter();
+        requested.try_for_each(|partition| self.on_place_failed(partition, &error))
     }
 
     /// Handles a failed position lookup for one partition. The other partitions are still read.
@@ -636,20 +645,26 @@ impl Session {
             // The lookup is retried, at the same leader or a new one.
             Verdict::Later => {}
         }
-        self.unplaced(partition, &why)
+        self.on_place_failed(partition, &why)
     }
 
-    fn unplaced(&mut self, (topic, index): &GroupPartition, why: &dyn fmt::Display) -> Result<()> {
+    fn on_place_failed(
+        &mut self,
+        partition: &GroupPartition,
+        why: &dyn fmt::Display,
+    ) -> Result<()> {
+        let (topic, index) = partition;
         self.pause();
         let limit = self.client.timeout();
-        let patience = self.timing.unplaced.entry((topic.id, *index));
+        let patience = self.timing.place_patience.entry((topic.id, *index));
         patience.or_default().failed(limit, why)
     }
 
-    fn read(&mut self, (topic, index): GroupPartition, place: Place, reader: &mut Reader) {
-        let part = (topic.id, index);
+    fn read(&mut self, partition: GroupPartition, place: Place, reader: &mut Reader) {
+        let (topic, index) = partition;
+        let id_partition = (topic.id, index);
         // The partition may have been revoked while the lookup was in flight.
-        if self.is_leaving || !self.member.start(part) {
+        if self.is_leaving || !self.member.start(id_partition) {
             return;
         }
         let Place {
@@ -661,8 +676,8 @@ impl Session {
         if let Some(gone) = committed.filter(|committed| *committed != position) {
             say_moved(&key, gone, position);
         }
-        self.ledger.start(part, position, committed);
-        self.names.insert(part, key.clone());
+        self.ledger.start(id_partition, position, committed);
+        self.names.insert(id_partition, key.clone());
         reader.read(key, Cursor::new(position, until));
     }
 }
@@ -674,14 +689,15 @@ fn no_protocol(address: &HostPort) -> String {
     )
 }
 
-fn group_partition(name: &str, (id, index): Part) -> GroupPartition {
+fn group_partition(name: &str, id_partition: TopicIdPartition) -> GroupPartition {
+    let (id, index) = id_partition;
     let name = name.to_owned();
     (GroupTopic { name, id }, index)
 }
 
-fn by_topic(parts: &[Part]) -> Vec<RequestedTopicPartitions> {
+fn by_topic(id_partitions: &[TopicIdPartition]) -> Vec<RequestedTopicPartitions> {
     let mut topics = BTreeMap::<Uuid, Vec<i32>>::new();
-    for (topic_id, index) in parts {
+    for (topic_id, index) in id_partitions {
         topics.entry(*topic_id).or_default().push(*index);
     }
     let topics = topics.into_iter();
@@ -692,15 +708,15 @@ fn by_topic(parts: &[Part]) -> Vec<RequestedTopicPartitions> {
     topics.collect()
 }
 
-fn parts_of(assignment: &Assignment) -> BTreeSet<Part> {
+fn assigned_partitions(assignment: &Assignment) -> BTreeSet<TopicIdPartition> {
     let topics = assignment.topic_partitions.iter();
-    let parts = topics.flat_map(|topic| {
+    let id_partitions = topics.flat_map(|topic| {
         topic
             .partitions
             .iter()
             .map(|index| (topic.topic_id, *index))
     });
-    parts.collect_tree()
+    id_partitions.collect_tree()
 }
 
 #[cfg(test)]
@@ -715,14 +731,14 @@ mod tests {
     #[test]
     fn patience_begins_anew_after_trouble_that_vanished() {
         let client = Client::new(Vec::new(), LIMIT, std::sync::Arc::default());
-        let terms = Terms {
+        let options = MembershipOptions {
             group: "g".to_owned(),
             topics: vec!["t".to_owned()],
             reset: At::Latest,
             isolation: Isolation::ReadUncommitted,
             is_bounded: false,
         };
-        let mut session = Session::new(client.clone(), terms);
+        let mut session = Session::new(client.clone(), options);
         let mut reader = Reader::of_member(
             client,
             Isolation::ReadUncommitted,
@@ -733,11 +749,12 @@ mod tests {
         let fail = |session: &mut Session| {
             let (topic, index) = &partition;
             session.ledger.start((topic.id, *index), 0, None);
-            session.timing.uncommitted.failed(LIMIT, &"x").unwrap();
-            session.unplaced(&partition, &"x").unwrap();
+            session.timing.commit_patience.failed(LIMIT, &"x").unwrap();
+            session.on_place_failed(&partition, &"x").unwrap();
         };
         let is_calm = |session: &Session| {
-            session.timing.uncommitted == Patience::default() && session.timing.unplaced.is_empty()
+            session.timing.commit_patience == Patience::default()
+                && session.timing.place_patience.is_empty()
         };
         fail(&mut session);
         assert!(!is_calm(&session));
@@ -746,7 +763,7 @@ mod tests {
         // The partitions whose lookup and commit failed now belong to other members.
         fail(&mut session);
         session.ledger = Ledger::default();
-        session.settle_patience();
+        session.reset_unneeded_patience();
         assert!(is_calm(&session));
     }
 }

@@ -128,7 +128,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let mut stops = Stops::listen()?;
     let converge = Box::pin(async {
         executor.run(&mut cluster).await?;
-        until_equal(&mut cluster, &declared).await
+        await_convergence(&mut cluster, &declared).await
     });
     tokio::select! {
         outcome = converge => outcome?,
@@ -282,7 +282,7 @@ async fn review_queues(client: &mut Client, declared: &Declared, found: &Observe
 
 /// Waits until the cluster matches the files. An Apache Kafka broker may acknowledge a change
 /// before the change is visible.
-async fn until_equal(cluster: &mut Cluster, declared: &Declared) -> Result<()> {
+async fn await_convergence(cluster: &mut Cluster, declared: &Declared) -> Result<()> {
     let deadline = Instant::now() + cluster.client.timeout();
     let mut pause = RETRY_BACKOFF;
     loop {

@@ -162,7 +162,8 @@ impl<'a> Executor<'a> {
             Action::SetReplicationFactor(factor) => {
                 let outcomes = reassign::with_factor(
                     client,
-                    (names, factor.cast_unsigned()),
+                    names,
+                    factor.cast_unsigned(),
                     self.moving,
                     validate_only,
                 )

@@ -158,7 +158,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Records where a resource is declared, and rejects a second declaration.
+    /// Records where a resource is declared, and refuses a second declaration.
     fn declare(&mut self, id: &Id, node: &Node) -> Result<()> {
         if let Some((section, name)) = owned::claim(id) {
             self.check_owned(section, &name, node)?;

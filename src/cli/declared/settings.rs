@@ -87,7 +87,7 @@ pub(super) fn is_cleanup_policy(name: &str) -> bool {
 
 /// The kind of change to a setting that lets records be deleted sooner.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Sooner {
+pub(super) enum SoonerDeletion {
     Lower,
     Higher,
     Leaving(&'static str),
@@ -95,29 +95,31 @@ pub(super) enum Sooner {
 }
 
 /// Which change of this topic or broker setting lets records be deleted sooner, if any.
-pub(super) fn lets_records_go(name: &str) -> Option<Sooner> {
+pub(super) fn sooner_deletion(name: &str) -> Option<SoonerDeletion> {
     let of_topics = topic_keys::TOPIC_KEYS
         .iter()
         .find(|key| key.synonyms.iter().any(|it| it.broker == name));
     let unit = name.rsplit_once("retention.").map(|(_, unit)| unit);
     match of_topics.map_or(name, |it| it.key.name) {
-        _ if matches!(unit, Some("ms" | "minutes" | "hours" | "bytes")) => Some(Sooner::Lower),
+        _ if matches!(unit, Some("ms" | "minutes" | "hours" | "bytes")) => {
+            Some(SoonerDeletion::Lower)
+        }
         // Retention and compaction leave the newest segment alone.
         "min.compaction.lag.ms"
         | "max.compaction.lag.ms"
         | "min.cleanable.dirty.ratio"
         | "segment.ms"
-        | "segment.bytes" => Some(Sooner::Lower),
-        "delete.topic.retention.free.percent" => Some(Sooner::Higher),
+        | "segment.bytes" => Some(SoonerDeletion::Lower),
+        "delete.topic.retention.free.percent" => Some(SoonerDeletion::Higher),
         // A producer's timestamps can be older than the retention.
-        "message.timestamp.type" => Some(Sooner::Leaving("LogAppendTime")),
-        TIERING | TAKES_DEAD_LETTERS => Some(Sooner::Leaving("true")),
-        BACKUP_EXCLUDE => Some(Sooner::Becoming("true")),
+        "message.timestamp.type" => Some(SoonerDeletion::Leaving("LogAppendTime")),
+        TIERING | TAKES_DEAD_LETTERS => Some(SoonerDeletion::Leaving("true")),
+        BACKUP_EXCLUDE => Some(SoonerDeletion::Becoming("true")),
         _ => None,
     }
 }
 
 /// Whether a change of this setting can remove records.
 pub(super) fn is_guarded(name: &str) -> bool {
-    is_cleanup_policy(name) || lets_records_go(name).is_some()
+    is_cleanup_policy(name) || sooner_deletion(name).is_some()
 }

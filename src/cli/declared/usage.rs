@@ -44,7 +44,7 @@ pub(super) async fn of_deleted_topics(
         })
         .await?;
     let brokers: Vec<_> = metadata.brokers.keys().copied().collect();
-    let sizes = log_dirs::sizes(&log_dirs::ask(client, &brokers, None).await);
+    let sizes = log_dirs::sizes(&log_dirs::query(client, &brokers, None).await);
     let mut readers = readers_by_topic(client).await.ok();
     for (name, topic) in &metadata.topics {
         let partitions: Vec<_> = topic

@@ -17,21 +17,21 @@ const FSYNC_MS_MAX: u64 = 100;
 /// since 1970.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
-    pub(super) asked: i64,
-    pub(super) theirs: i64,
-    pub(super) answered: i64,
+    pub(super) sent_at: i64,
+    pub(super) broker_time: i64,
+    pub(super) received_at: i64,
 }
 
 impl Reading {
     pub(super) fn round_trip(self) -> i64 {
-        self.answered.saturating_sub(self.asked)
+        self.received_at.saturating_sub(self.sent_at)
     }
 }
 
 /// Only the part of a difference that the round trip cannot explain counts, so a slow answer is never taken for a wrong clock.
 pub(super) fn clock(reading: Reading, notes: &mut Notes) {
-    let ahead = reading.theirs.saturating_sub(reading.answered);
-    let behind = reading.asked.saturating_sub(reading.theirs);
+    let ahead = reading.broker_time.saturating_sub(reading.received_at);
+    let behind = reading.sent_at.saturating_sub(reading.broker_time);
     let (skew, direction) = (ahead, "ahead of").max((behind, "behind"));
     if skew > SKEW_MS_MAX {
         notes.find(
@@ -120,11 +120,11 @@ mod tests {
 
     #[test]
     fn a_slow_answer_is_not_a_wrong_clock() {
-        let of = |asked, theirs, answered| {
+        let of = |sent_at, broker_time, received_at| {
             let reading = Reading {
-                asked,
-                theirs,
-                answered,
+                sent_at,
+                broker_time,
+                received_at,
             };
             verdict(|notes| clock(reading, notes))
         };

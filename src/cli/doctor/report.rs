@@ -39,7 +39,7 @@ impl Check {
     ];
 
     /// The checks that need an answer from each broker.
-    pub(super) const OF_A_BROKER: [Self; 8] = [
+    pub(super) const PER_BROKER: [Self; 8] = [
         Self::Addresses,
         Self::Names,
         Self::Clocks,

@@ -29,7 +29,7 @@ const STANDALONE: &str = "its settings name no other node, so with an empty disk
     new file from `ottla cluster init`, or with --join";
 
 /// The checks that need facts which only a node of ottla reports.
-const OF_THE_MACHINE: [Check; 5] = [
+const MACHINE_CHECKS: [Check; 5] = [
     Check::Names,
     Check::Fsync,
     Check::Limits,
@@ -50,13 +50,13 @@ pub(super) struct Visit {
 
 impl Visit {
     /// `client` must connect only to the advertised address.
-    pub(super) async fn make(self, mut client: Client) -> (Notes, Setup) {
+    pub(super) async fn run(self, mut client: Client) -> (Notes, Setup) {
         let mut setup = Setup::default();
         let mut notes = Notes::about(self.id);
         notes.has_listed = self.has_listed;
-        if !self.arrives(&mut client, &mut notes).await {
+        if !self.reaches_cluster(&mut client, &mut notes).await {
             let reason = "the broker was not reached at its advertised address";
-            notes.skip(Check::OF_A_BROKER, reason);
+            notes.skip(Check::PER_BROKER, reason);
             return (notes, setup);
         }
         match read_clock(&mut client).await {
@@ -66,13 +66,13 @@ impl Visit {
                     self.address
                 );
                 notes.find(Check::Addresses, problem, ADVERTISE);
-                notes.skip(Check::OF_A_BROKER, "another broker answered in its place");
+                notes.skip(Check::PER_BROKER, "another broker answered in its place");
                 return (notes, setup);
             }
             Ok((_, reading)) => machine::clock(reading, &mut notes),
             Err(error) => notes.skip([Check::Addresses, Check::Clocks], &reason(&error)),
         }
-        match ask::<Machine>(&mut client, MACHINE).await {
+        match query_fact::<Machine>(&mut client, MACHINE).await {
             Ok(facts) => {
                 setup.exposure = facts.exposure;
                 if facts.is_standalone == Some(true) && self.broker_count > 1 {
@@ -80,7 +80,7 @@ impl Visit {
                 }
                 machine::judge(facts, clock::wall().as_millis(), &mut notes);
             }
-            Err(error) => notes.skip(OF_THE_MACHINE, &reason(&error)),
+            Err(error) => notes.skip(MACHINE_CHECKS, &reason(&error)),
         }
         let settings = configs::all(&mut client, Kind::Broker, &self.id.to_string()).await;
         if let Ok(settings) = &settings {
@@ -92,7 +92,7 @@ impl Visit {
             Err(error) => notes.skip([Check::Replication], &reason(&error)),
         }
         let no_topics = std::collections::BTreeMap::new();
-        let dirs = log_dirs::ask(&client, &[self.id], Some(&no_topics)).await;
+        let dirs = log_dirs::query(&client, &[self.id], Some(&no_topics)).await;
         machine::space(&dirs, &mut notes);
         let levels = upgrade::levels(&mut client).await.ok();
         setup.can_upgrade = levels.map(|(level, highest)| level < highest);
@@ -100,7 +100,7 @@ impl Visit {
     }
 
     /// Whether the address leads to a broker of the right cluster.
-    async fn arrives(&self, client: &mut Client, notes: &mut Notes) -> bool {
+    async fn reaches_cluster(&self, client: &mut Client, notes: &mut Notes) -> bool {
         let subject = format!("the advertised address {}", self.address);
         if self.is_remote && is_loopback(&self.address).await == Some(true) {
             let problem = format!(
@@ -181,12 +181,12 @@ pub(super) async fn is_loopback(address: &HostPort) -> Option<bool> {
 async fn read_clock(client: &mut Client) -> Result<(i32, Reading)> {
     let mut readings = Vec::new();
     for _ in 0..READINGS {
-        let asked_ms = clock::wall().as_millis();
-        let Identity { node, time_ms } = ask(client, IDENTITY).await?;
+        let sent_at = clock::wall().as_millis();
+        let Identity { node, time_ms } = query_fact(client, IDENTITY).await?;
         let reading = Reading {
-            asked: asked_ms,
-            theirs: time_ms,
-            answered: clock::wall().as_millis(),
+            sent_at,
+            broker_time: time_ms,
+            received_at: clock::wall().as_millis(),
         };
         readings.push((node, reading));
     }
@@ -194,7 +194,7 @@ async fn read_clock(client: &mut Client) -> Result<(i32, Reading)> {
     best.context("the clock was not read")
 }
 
-async fn ask<T: DeserializeOwned>(client: &mut Client, name: &'static str) -> Result<T> {
+async fn query_fact<T: DeserializeOwned>(client: &mut Client, name: &'static str) -> Result<T> {
     facts::read(&client.call_any(&facts::request(name)).await?)
 }
 

@@ -39,7 +39,7 @@ pub(super) struct Exported {
 }
 
 impl Report for Export {
-    /// There is no header, because Kafka's tool would reject it. Topic names never need quoting.
+    /// There is no header, because Kafka's tool would refuse it. Topic names never need quoting.
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
         self.offsets.iter().try_for_each(|one| {
             let topic = printable(&one.topic);

@@ -15,13 +15,13 @@ pub(super) async fn of_groups(
     client: &mut Client,
     groups: BTreeMap<i32, Vec<String>>,
 ) -> BTreeMap<String, i64> {
-    let mut asking = JoinSet::new();
+    let mut calls = JoinSet::new();
     for (broker, names) in groups {
         let link = client.broker(broker);
-        asking.spawn(async move { link?.committed(&names).await });
+        calls.spawn(async move { link?.committed(&names).await });
     }
     let (mut committed, mut failure) = (BTreeMap::new(), None);
-    for answer in asking.join_all().await {
+    for answer in calls.join_all().await {
         match answer {
             Ok(offsets) => committed.extend(offsets),
             Err(error) => failure = Some(error),

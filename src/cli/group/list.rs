@@ -102,10 +102,10 @@ impl Report for List {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
-    let ask = async |client: &Client, broker: i32| {
+    let query = async |client: &Client, broker: i32| {
         of_broker(client, broker, &options.state, &options.types).await
     };
-    let listing = coordinators::list(&mut client, GROUP_TOPIC, ask).await?;
+    let listing = coordinators::list(&mut client, GROUP_TOPIC, query).await?;
     let mut groups = listing.entries;
     access::note_hidden(&mut client, "groups and topics").await;
     // Brokers that do not support filters return all groups.
@@ -145,9 +145,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
 
 /// The names of the share groups, sorted and without the bookmarks of redrives.
 pub(crate) async fn queues(client: &mut Client) -> Result<Listing<String>> {
-    let ask =
+    let query =
         async |client: &Client, broker: i32| of_broker(client, broker, &[], &[share::TYPE]).await;
-    let listing = coordinators::list(client, GROUP_TOPIC, ask).await?;
+    let listing = coordinators::list(client, GROUP_TOPIC, query).await?;
     let groups = listing.entries.into_iter();
     let queues = groups.filter(|one| one.group_type == share::TYPE && !one.is_bookmark());
     let mut entries: Vec<_> = queues.map(|one| one.group).collect();
@@ -162,8 +162,8 @@ pub(crate) async fn queues(client: &mut Client) -> Result<Listing<String>> {
 pub(crate) async fn readers_by_topic(
     client: &mut Client,
 ) -> Result<BTreeMap<String, BTreeSet<String>>> {
-    let ask = async |client: &Client, broker: i32| of_broker(client, broker, &[], &[]).await;
-    let listing = coordinators::list(client, GROUP_TOPIC, ask).await?;
+    let query = async |client: &Client, broker: i32| of_broker(client, broker, &[], &[]).await;
+    let listing = coordinators::list(client, GROUP_TOPIC, query).await?;
     ensure!(
         listing.unavailable.is_empty(),
         "a coordinator does not answer"

@@ -1,7 +1,7 @@
 //! Reads a file of offsets, however an editor or a spreadsheet has saved it.
 //!
 //! - Without a header, the columns are those of Kafka's tool: `topic,partition,offset`, with or without a group in front.
-//! - A line that may hold an offset is never skipped, and a number that can be read in two ways is rejected.
+//! - A line that may hold an offset is never skipped, and a number that can be read in two ways is refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 

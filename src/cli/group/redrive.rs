@@ -115,7 +115,7 @@ pub(crate) async fn run(options: Options, how_to_send: &'static str) -> Result<(
     };
     let ranges = redrive.logs.ranges(&topic).await?;
     let outcome = tokio::select! {
-        outcome = redrive.all(ranges) => outcome,
+        outcome = redrive.redrive_ranges(ranges) => outcome,
         outcome = await_stop(&is_stopping) => outcome,
     };
     let Redrive {
@@ -208,7 +208,7 @@ async fn await_stop(is_stopping: &Cell<bool>) -> Result<()> {
 }
 
 impl Redrive<'_> {
-    async fn all(&mut self, ranges: Vec<(Place, Range<i64>)>) -> Result<()> {
+    async fn redrive_ranges(&mut self, ranges: Vec<(Place, Range<i64>)>) -> Result<()> {
         for (place, mut range) in ranges {
             let missed = self.bookmark.missed(&place, range.start);
             self.report.deleted = self.report.deleted.saturating_add(missed);
@@ -219,7 +219,7 @@ impl Redrive<'_> {
                 self.save(&place, range.start).await?;
             }
             while !range.is_empty() && !self.report.has_more {
-                let outcome = self.some(&place, &mut range).await;
+                let outcome = self.redrive_next_letters(&place, &mut range).await;
                 let saved = self.save(&place, range.start).await;
                 if let (Err(_), Err(error)) = (&outcome, &saved) {
                     say(&format!(
@@ -243,7 +243,7 @@ impl Redrive<'_> {
     }
 
     /// Handles the first letters of a range, and moves its start past those that are done.
-    async fn some(&mut self, place: &Place, range: &mut Range<i64>) -> Result<()> {
+    async fn redrive_next_letters(&mut self, place: &Place, range: &mut Range<i64>) -> Result<()> {
         let (records, next) = self
             .logs
             .read(place, range.clone(), LETTERS_PER_SAVE)
@@ -261,7 +261,7 @@ impl Redrive<'_> {
                 self.report.foreign += 1;
                 continue;
             };
-            if let Err(error) = self.one(letter).await {
+            if let Err(error) = self.redrive_letter(letter).await {
                 let alternative = if error.is::<UnusableTarget>() {
                     "name another topic with --to".to_owned()
                 } else {
@@ -283,7 +283,7 @@ impl Redrive<'_> {
         Ok(())
     }
 
-    async fn one(&mut self, letter: Letter) -> Result<()> {
+    async fn redrive_letter(&mut self, letter: Letter) -> Result<()> {
         let (origin, offset, digest) = (letter.origin.clone(), letter.offset, letter.digest());
         // Anyone who can write a letter could otherwise make the operator read or write an
         // arbitrary topic.

@@ -1,7 +1,7 @@
 //! `ottla group reset-offsets`: sets the offsets from which a group continues to read.
 //!
 //! - Without `--execute`, nothing is changed.
-//! - A group with members is rejected, because they would continue from their own positions and
+//! - A group with members is refused, because they would continue from their own positions and
 //!   commit those.
 //! - An offset outside the log is clamped to the log's nearest end, and the command reports that.
 
@@ -233,11 +233,11 @@ async fn partitions(
         crate::access::note_hidden(client, "topics").await;
     }
     let names: Vec<String> = names.into_iter().cloned().collect();
-    let asked = Topics::Named {
+    let requested = Topics::Named {
         names: &names,
         may_create: false,
     };
-    let metadata = client.metadata(asked).await?;
+    let metadata = client.metadata(requested).await?;
     let chosen = if wants_all {
         of_all_topics(committed, &metadata)
     } else {

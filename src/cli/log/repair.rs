@@ -68,7 +68,7 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let metadata =
         replica_logs::scope(&mut client, options.topic.as_ref(), options.partition).await?;
-    let mut repairs = Repairs::ask(&client, &metadata).await?;
+    let mut repairs = Repairs::query(&client, &metadata).await?;
     for warning in &repairs.warnings {
         say(&format!("warning: {warning}"));
     }
@@ -172,8 +172,8 @@ async fn skip(
 }
 
 impl Repairs {
-    async fn ask(client: &Client, metadata: &Metadata) -> Result<Self> {
-        let answers = replica_logs::troubled(client, metadata).await;
+    async fn query(client: &Client, metadata: &Metadata) -> Result<Self> {
+        let answers = replica_logs::query_damaged(client, metadata).await;
         let mut warnings = replica_logs::gaps(&answers)?;
         let holders = metadata.partitions().flat_map(|it| &it.replicas);
         let down: BTreeSet<_> = holders

@@ -73,7 +73,8 @@ pub(super) async fn run(request: &Request, reporting: &Reporting) -> Result<()> 
     brokers.sort_by_key(|one| one.broker);
     let mut damaged_replicas = Vec::new();
     if request.wait {
-        damaged_replicas = replica_logs::damaged(replica_logs::troubled(&client, &metadata).await);
+        damaged_replicas =
+            replica_logs::damaged(replica_logs::query_damaged(&client, &metadata).await);
         damaged_replicas.retain(|one| request.broker.is_none_or(|id| id == one.broker));
     }
     let scrubs = Scrubs {
@@ -155,7 +156,7 @@ async fn scrub(
     };
     let mut answered = Instant::now();
     loop {
-        let answer = replica_logs::ask(&link, broker, &DescribeLogsRequest::default()).await;
+        let answer = replica_logs::query(&link, broker, &DescribeLogsRequest::default()).await;
         match answer.map(|described| described.requested_scrub) {
             Ok(pass) if pass.is_running => answered = Instant::now(),
             Ok(pass) if pass.finished_ms >= 0 => return Ok(Some(pass)),

@@ -6,7 +6,9 @@ use anyhow::Result;
 use ottla_client::mirror::MirrorStatus;
 use serde::Serialize;
 
-use super::progress::{Lag, drop_unconfirmed_lags, partitions, seconds, state_name, trouble};
+use super::progress::{
+    Lag, drop_unconfirmed_lags, partitions, seconds, state_name, unhealthy_reason,
+};
 use super::{explain, kind};
 use crate::Reporting;
 use crate::output::{Report, Table, joined, optional, print};
@@ -45,7 +47,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         topics: mirror.topics.len(),
         partitions: partitions(mirror).count(),
         lag: Lag::of(partitions(mirror)),
-        healthy: trouble(mirror).is_none(),
+        healthy: unhealthy_reason(mirror).is_none(),
         standby: mirror.standby,
         differences: mirror.sync.differences.clone(),
     };

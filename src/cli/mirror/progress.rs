@@ -77,19 +77,19 @@ pub(super) fn must_be_exact(mirror: &MirrorStatus) -> bool {
 }
 
 /// Why the mirror needs an operator, if it does.
-pub(super) fn trouble(mirror: &MirrorStatus) -> Option<String> {
+pub(super) fn unhealthy_reason(mirror: &MirrorStatus) -> Option<String> {
     if must_be_exact(mirror) {
-        return describe_trouble(mirror, mirror.sync.differences.len());
+        return describe_problems(mirror, mirror.sync.differences.len());
     }
     faults(mirror)
 }
 
-/// Like [`trouble`], but ignores differences, which never block a switch.
+/// Like [`unhealthy_reason`], but ignores differences, which never block a switch.
 pub(super) fn faults(mirror: &MirrorStatus) -> Option<String> {
-    describe_trouble(mirror, 0)
+    describe_problems(mirror, 0)
 }
 
-fn describe_trouble(mirror: &MirrorStatus, differences: usize) -> Option<String> {
+fn describe_problems(mirror: &MirrorStatus, differences: usize) -> Option<String> {
     let late = mirror.topics.iter().filter(|it| !it.late_writes.is_empty());
     let stalled = partitions(mirror).filter(|it| it.stalled);
     let counts = [

@@ -13,7 +13,8 @@ use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
 use super::progress::{
-    Lag, drop_unconfirmed_lags, outstanding, partitions, seconds, state_name, stopped, trouble,
+    Lag, drop_unconfirmed_lags, outstanding, partitions, seconds, state_name, stopped,
+    unhealthy_reason,
 };
 use super::receipt::write_ranges;
 use super::{besides_topics, counted, explain, find, kind, write_remarks};
@@ -59,7 +60,7 @@ struct Assessed<'a> {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
-    let mut mirrors = ask(&mut client, &options).await?;
+    let mut mirrors = query(&mut client, &options).await?;
     let mut failures = Vec::new();
     if options.wait {
         failures.extend(wait(&mut client, &options, &mut mirrors).await?);
@@ -69,7 +70,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let assessed = mirrors.iter().map(|status| Assessed {
         status,
         lag: Lag::of(partitions(status)),
-        healthy: trouble(status).is_none(),
+        healthy: unhealthy_reason(status).is_none(),
     });
     print(
         &Status {
@@ -78,7 +79,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         },
         options.reporting.format(),
     )?;
-    failures.extend(mirrors.iter().filter_map(trouble));
+    failures.extend(mirrors.iter().filter_map(unhealthy_reason));
     // The console shows the report, and has no use for an exit code.
     if !failures.is_empty() && !embedded::is_inside_node() {
         bail!(failures.join("; "));
@@ -86,7 +87,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     Ok(())
 }
 
-async fn ask(client: &mut Client, options: &Options) -> Result<Vec<MirrorStatus>> {
+async fn query(client: &mut Client, options: &Options) -> Result<Vec<MirrorStatus>> {
     let mut mirrors = match &options.name {
         Some(name) => vec![find(client, name).await?],
         None => client.mirrors(None).await.map_err(explain)?,
@@ -137,7 +138,7 @@ async fn wait(
                 "the --within timeout has expired, and {reason}"
             )));
         }
-        match ask(client, options).await {
+        match query(client, options).await {
             Err(error) if error.downcast_ref().is_some_and(ClientError::is_transient) => {
                 unanswered = Some(error.to_string());
             }

@@ -184,7 +184,8 @@ impl Verification<'_> {
 struct Unmatched(BTreeMap<(u64, Holder), i64>);
 
 impl Unmatched {
-    fn take(&mut self, (offset, key, holder, is_tombstone): KeyedRecord) {
+    fn take(&mut self, record: KeyedRecord) {
+        let (offset, key, holder, is_tombstone) = record;
         for side in [Holder::Source, Holder::Copy] {
             if holder == side || holder == Holder::Both {
                 self.0.remove(&(key, side));

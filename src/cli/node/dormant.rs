@@ -6,7 +6,7 @@ use ottla_config::security::HTTP_LISTENER;
 use ottla_config::{NodeConfig, broker_keys};
 
 /// The name prefixes of the settings for tiered storage and backups.
-const OF_THE_STORE: [&str; 5] = [
+const OBJECT_STORE_PREFIXES: [&str; 5] = [
     "backup.",
     "follower.fetch.last.tiered.",
     "log.local.retention.",
@@ -42,12 +42,17 @@ pub(super) fn reason(config: &NodeConfig, name: &str) -> Option<&'static str> {
         _ if key.starts_with("sasl.") => listeners
             .all(|it| it.sasl.mechanisms.is_empty())
             .then_some("on listeners without SASL"),
-        _ if OF_THE_STORE.iter().any(|start| key.starts_with(start)) => config
-            .remote
-            .for_source()
-            .url
-            .is_none()
-            .then_some("without remote.storage.url"),
+        _ if OBJECT_STORE_PREFIXES
+            .iter()
+            .any(|start| key.starts_with(start)) =>
+        {
+            config
+                .remote
+                .for_source()
+                .url
+                .is_none()
+                .then_some("without remote.storage.url")
+        }
         _ => None,
     }
 }

@@ -85,8 +85,8 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let metadata =
         replica_logs::scope(&mut client, options.topic.as_ref(), options.partition).await?;
-    let leaderless = leaderless::ask(&mut client, &metadata).await?;
-    let mut elections = Elections::ask(&client, &metadata, &leaderless, options).await?;
+    let leaderless = leaderless::query(&mut client, &metadata).await?;
+    let mut elections = Elections::query(&client, &metadata, &leaderless, options).await?;
     for warning in &elections.warnings {
         say(&format!("warning: {warning}"));
     }
@@ -181,13 +181,13 @@ fn explain(error: &ClientError) -> String {
 }
 
 impl Elections {
-    async fn ask(
+    async fn query(
         client: &Client,
         metadata: &Metadata,
         leaderless: &[Leaderless],
         options: &Options,
     ) -> Result<Self> {
-        let answers = replica_logs::troubled(client, metadata).await;
+        let answers = replica_logs::query_damaged(client, metadata).await;
         let warnings = replica_logs::gaps(&answers)?;
         let waits = leaderless
             .iter()
@@ -250,7 +250,7 @@ impl Election {
                     chosen.state.word()
                 ));
             }
-            Some(chosen) => self.losses = losses::of_electing(chosen, &self.replicas, self.leader),
+            Some(chosen) => self.losses = losses::of_election(chosen, &self.replicas, self.leader),
         }
     }
 }

@@ -47,7 +47,7 @@ fn common_end(one: &ReplicaLog, other: &ReplicaLog) -> Option<i64> {
 }
 
 /// One sentence for each thing that is lost, or may be lost, if `chosen` becomes the leader.
-pub(super) fn of_electing(
+pub(super) fn of_election(
     chosen: &ReplicaLog,
     replicas: &[ReplicaLog],
     leader: Option<i32>,
@@ -160,7 +160,7 @@ mod tests {
         };
         let replicas = [member, with_epochs(2, &[(0, 0), (1, 10)], 11)];
         assert_eq!(most_complete(&replicas, &[1, 3], 4), Some(1));
-        let electing = |at: usize| of_electing(&replicas[at], &replicas, None);
+        let electing = |at: usize| of_election(&replicas[at], &replicas, None);
         assert_eq!(electing(0), ["broker 2 discards offsets 10"]);
         assert_eq!(
             electing(1),
@@ -217,16 +217,16 @@ mod tests {
             ..ReplicaLog::default()
         };
         let replicas = [log(1, 4, 50), log(2, 4, 80), down];
-        let losses = of_electing(&replicas[0], &replicas, None);
+        let losses = of_election(&replicas[0], &replicas, None);
         assert_eq!(losses[0], "broker 2 discards offsets 50-79");
         assert!(losses[1].starts_with("the log on broker 3 could not be described (down)"));
-        assert!(of_electing(&replicas[1], &replicas[..2], None).is_empty());
+        assert!(of_election(&replicas[1], &replicas[..2], None).is_empty());
     }
 
     #[test]
     fn an_empty_log_loses_everything_even_if_it_is_the_only_one() {
         let replicas = [log(3, 0, 0)];
-        let losses = of_electing(&replicas[0], &replicas, None);
+        let losses = of_election(&replicas[0], &replicas, None);
         assert!(losses[0].starts_with("the log on broker 3 is empty"));
     }
 
@@ -237,7 +237,7 @@ mod tests {
             ..log(2, 1, 100)
         };
         let replicas = [log(1, 3, 60), conflicting];
-        let electing = |at: usize| of_electing(&replicas[at], &replicas, Some(1));
+        let electing = |at: usize| of_election(&replicas[at], &replicas, Some(1));
         assert_eq!(electing(0), ["broker 2 discards offsets 50-99"]);
         assert_eq!(electing(1), ["broker 1 discards offsets 50-59"]);
     }
@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn a_longer_log_of_an_older_epoch_still_loses_the_later_epochs() {
         let replicas = [log(1, 3, 100), log(2, 4, 50)];
-        let losses = of_electing(&replicas[0], &replicas, None);
+        let losses = of_election(&replicas[0], &replicas, None);
         assert_eq!(
             losses,
             ["broker 2 discards the records of the leader epochs after 3"]

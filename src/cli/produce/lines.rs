@@ -128,6 +128,7 @@ fn warn_of_move(number: usize, named: i32, chosen: i32) {
     ));
 }
 
-fn borrowed((name, value): &Header) -> (&[u8], Option<&[u8]>) {
+fn borrowed(header: &Header) -> (&[u8], Option<&[u8]>) {
+    let (name, value) = header;
     (name, value.as_deref())
 }

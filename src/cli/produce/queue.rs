@@ -185,7 +185,7 @@ impl Queue {
         Some(records)
     }
 
-    /// Called when the broker has permanently rejected the batch in flight. None of its records is
+    /// Called when the broker has permanently refused the batch in flight. None of its records is
     /// in the log.
     pub(super) fn refused(&mut self) -> Option<usize> {
         self.settled()

@@ -1,4 +1,4 @@
-//! The report of `ottla produce`: how many records were acknowledged or rejected.
+//! The report of `ottla produce`: how many records were acknowledged or refused.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -17,7 +17,7 @@ pub(crate) struct Summary {
     partitions: Vec<PartitionSummary>,
     #[serde(skip)]
     by_partition: BTreeMap<i32, PartitionSummary>,
-    /// The reason for the first rejection.
+    /// The reason for the first refusal.
     refusal: Option<String>,
 }
 

@@ -25,7 +25,7 @@ use super::partitioner::{Chooser, Partitioner};
 use super::queue::{Identity, Queue, Shape};
 use super::report::{Delivery, Summary};
 use super::start::{find_topic, init_producer};
-use super::transaction::{Terms, Transaction, check_fenced};
+use super::transaction::{Transaction, TransactionOptions, check_fenced};
 use crate::stops::Stops;
 
 /// The total size of batches at which a request is full.
@@ -50,7 +50,7 @@ pub(crate) trait Source {
     /// Called when the broker has acknowledged a partition's oldest outstanding records.
     fn acknowledged(&mut self, partition: i32, records: usize);
 
-    /// Called when the broker has permanently rejected a batch. Returning an error stops the run.
+    /// Called when the broker has permanently refused a batch. Returning an error stops the run.
     fn refused(&mut self, reason: &str) -> Result<()>;
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Sending {
     pub(crate) shape: Shape,
     pub(crate) delivery_timeout: Duration,
     /// If set, all records are sent in one transaction, which any failure aborts.
-    pub(crate) transaction: Option<Terms>,
+    pub(crate) transaction: Option<TransactionOptions>,
 }
 
 pub(crate) struct Sender {
@@ -101,7 +101,7 @@ impl Sender {
             );
         }
         let transaction = match sending.transaction.clone() {
-            Some(terms) => Some(Transaction::begin(&mut client, terms).await?),
+            Some(options) => Some(Transaction::begin(&mut client, options).await?),
             None => None,
         };
         let producer = match &transaction {

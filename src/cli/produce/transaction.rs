@@ -18,7 +18,7 @@ const UNKNOWN: &str =
 
 /// The transaction options from the command line.
 #[derive(Clone, Debug)]
-pub(crate) struct Terms {
+pub(crate) struct TransactionOptions {
     pub(crate) id: String,
     pub(crate) timeout: Duration,
 }
@@ -34,7 +34,10 @@ pub(super) struct Transaction {
 impl Transaction {
     /// Acquires the transactional id, which aborts any transaction that an earlier producer left
     /// open.
-    pub(super) async fn begin(client: &mut Client, Terms { id, timeout }: Terms) -> Result<Self> {
+    pub(super) async fn begin(
+        client: &mut Client,
+        TransactionOptions { id, timeout }: TransactionOptions,
+    ) -> Result<Self> {
         let request = InitProducerIdRequest {
             transactional_id: Some(id.as_str().into()),
             transaction_timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),

@@ -1,6 +1,6 @@
 //! The text of a profile: lines of `key = value`, where a key is the name of a flag.
 //!
-//! - An invalid line is rejected with its line number. A backslash has no special meaning.
+//! - An invalid line is refused with its line number. A backslash has no special meaning.
 //! - Errors never quote an invalid line, because it may hold a password.
 
 use std::collections::BTreeMap;

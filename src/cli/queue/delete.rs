@@ -1,6 +1,6 @@
 //! `ottla queue delete`: removes the resources that `ottla queue create` has created.
 //!
-//! The group is deleted first, because its coordinator rejects the deletion while the queue has
+//! The group is deleted first, because its coordinator refuses the deletion while the queue has
 //! workers.
 
 use std::collections::{BTreeMap, BTreeSet};

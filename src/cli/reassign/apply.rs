@@ -50,13 +50,13 @@ pub(crate) struct Moving {
     pub(crate) force: bool,
 }
 
-/// Kafka's error code and the reason for each rejected partition.
+/// Kafka's error code and the reason for each refused partition.
 pub(super) type Refusals = BTreeMap<Name, (ErrorCode, String)>;
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let plan = PlanFile::read(&options.plan)?;
     let mut client = options.reporting.connect.client()?;
-    let layout = Layout::ask(&mut client, &[]).await?;
+    let layout = Layout::query(&mut client, &[]).await?;
     let targets = plan.targets_for(&layout.cluster_id)?;
     let (moving, format, all) = (&options.moving, options.reporting.format(), targets.len());
     let mut refusals = moving.check(&layout, &targets);
@@ -211,7 +211,7 @@ impl Moving {
 async fn wait(client: &mut Client, targets: &[Target], names: &BTreeSet<Name>) -> Outcomes {
     let mut last = String::new();
     loop {
-        let line = match Status::ask(client, Some(names)).await {
+        let line = match Status::query(client, Some(names)).await {
             Ok(status) if status.is_empty() => {
                 match verify::outcomes(client, targets, Refusals::new()).await {
                     Ok(outcomes) if outcomes.count(&["moving", "unknown"]) == 0 => return outcomes,

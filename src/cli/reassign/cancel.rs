@@ -35,7 +35,7 @@ pub(crate) struct Options {
 pub(super) async fn run(options: Options) -> Result<()> {
     let plan = options.plan.as_deref().map(PlanFile::read).transpose()?;
     let mut client = options.reporting.connect.client()?;
-    let layout = Layout::ask(&mut client, &[]).await?;
+    let layout = Layout::query(&mut client, &[]).await?;
     let targets = plan
         .map(|plan| plan.targets_for(&layout.cluster_id))
         .transpose()?;

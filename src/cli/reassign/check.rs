@@ -74,7 +74,8 @@ impl Obstacle {
 /// A broker, or one of its directories.
 type Disk<'a> = (i32, Option<&'a str>);
 
-fn name_of((id, path): Disk<'_>) -> String {
+fn name_of(disk: Disk<'_>) -> String {
+    let (id, path) = disk;
     match path {
         None => format!("broker {id}"),
         Some(path) => format!("{path} of broker {id}"),
@@ -86,7 +87,7 @@ pub(super) fn obstacles(layout: &Layout, targets: &[Target]) -> BTreeMap<Name, O
     let mut needed: BTreeMap<Disk<'_>, u64> = BTreeMap::new();
     for target in targets {
         if let Some(now) = layout.partitions.get(&target.name()) {
-            for disk in filled(layout, now, target) {
+            for disk in receiving_disks(layout, now, target) {
                 *needed.entry(disk).or_default() += now.bytes;
             }
         }
@@ -98,7 +99,7 @@ pub(super) fn obstacles(layout: &Layout, targets: &[Target]) -> BTreeMap<Name, O
             .ok_or(Obstacle::NoPartition)?;
         check_names(layout, now, target)?;
         check_in_sync(layout, now, target)?;
-        filled(layout, now, target)
+        receiving_disks(layout, now, target)
             .into_iter()
             .try_for_each(|disk| check_room(layout, disk, needed.get(&disk).copied().unwrap_or(0)))
     };
@@ -122,7 +123,7 @@ fn added<'a>(now: &'a Located, target: &'a Target) -> impl Iterator<Item = i32> 
 }
 
 /// The brokers and directories that would receive a new copy of the partition.
-fn filled<'a>(layout: &Layout, now: &Located, target: &'a Target) -> Vec<Disk<'a>> {
+fn receiving_disks<'a>(layout: &Layout, now: &Located, target: &'a Target) -> Vec<Disk<'a>> {
     let name = target.name();
     let has_it = |dir: &LogDir| dir.logs.contains_key(&name) || dir.futures.contains_key(&name);
     let dirs = target
@@ -150,7 +151,7 @@ fn check_names(layout: &Layout, now: &Located, target: &Target) -> Result<(), Ob
             return Err(Obstacle::NoDirectory(id, path.to_owned()));
         }
     }
-    for disk @ (id, path) in filled(layout, now, target) {
+    for disk @ (id, path) in receiving_disks(layout, now, target) {
         let is_cordoned = match path {
             None => layout.is_cordoned(id),
             Some(path) => {
@@ -185,14 +186,15 @@ fn check_in_sync(layout: &Layout, now: &Located, target: &Target) -> Result<(), 
     Ok(())
 }
 
-fn check_room(layout: &Layout, (id, path): Disk<'_>, needed: u64) -> Result<(), Obstacle> {
+fn check_room(layout: &Layout, disk: Disk<'_>, needed: u64) -> Result<(), Obstacle> {
+    let (id, path) = disk;
     let free = match path {
         None => layout.free_bytes(id),
         Some(path) => directories::find(&layout.dirs, id, path).and_then(|dir| dir.free_bytes),
     };
     match free {
         Some(free) if free <= needed => Err(Obstacle::Full {
-            place: name_of((id, path)),
+            place: name_of(disk),
             free,
             needed,
         }),

@@ -16,12 +16,13 @@ use super::plan;
 /// this is possible. Returns each topic's status and its first refusal, if any.
 pub(crate) async fn with_factor(
     client: &mut Client,
-    (topics, factor): (&[String], u16),
+    topics: &[String],
+    factor: u16,
     moving: &Moving,
     dry_run: bool,
 ) -> Result<BTreeMap<String, (&'static str, Refusal)>> {
-    let layout = Layout::ask(client, topics).await?;
-    let mut targets = plan::targets(&layout, &BTreeSet::new(), (Some(factor), Extent::Needed))?;
+    let layout = Layout::query(client, topics).await?;
+    let mut targets = plan::targets(&layout, &BTreeSet::new(), Some(factor), Extent::Needed)?;
     // Also throttle and wait for the partitions that are already moving, because this may be a
     // repeated run of the command.
     let planned: BTreeSet<_> = targets
@@ -32,7 +33,7 @@ pub(crate) async fn with_factor(
         .partitions
         .iter()
         .filter(|(name, now)| now.ongoing.is_some() && !planned.contains(name));
-    targets.extend(ongoing.map(plan::as_it_is));
+    targets.extend(ongoing.map(|(name, now)| plan::current_target(name, now)));
     let mut refusals = moving.check(&layout, &targets);
     let mut state = "not begun";
     if refusals.is_empty() && !dry_run {

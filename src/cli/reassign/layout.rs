@@ -53,8 +53,8 @@ impl Located {
 
 impl Layout {
     /// Reads the layout with the partitions of these topics, or of all topics if `topics` is empty.
-    pub(super) async fn ask(client: &mut Client, topics: &[String]) -> Result<Self> {
-        let asked = match topics {
+    pub(super) async fn query(client: &mut Client, topics: &[String]) -> Result<Self> {
+        let requested = match topics {
             [] => Topics::All,
             names => Topics::Named {
                 names,
@@ -64,7 +64,7 @@ impl Layout {
         // List the moves first, so that the metadata include the result of a move that finishes in
         // between.
         let mut ongoing = moves::ongoing(client).await?;
-        let metadata = client.metadata(asked).await?;
+        let metadata = client.metadata(requested).await?;
         for name in topics {
             metadata.existing(name)?;
         }
@@ -77,7 +77,7 @@ impl Layout {
             .into_iter()
             .filter_map(|(topic, value)| Some((topic, value.parse().ok()?)));
         let live: Vec<_> = metadata.brokers.keys().copied().collect();
-        let dirs = log_dirs::ask(client, &live, None).await;
+        let dirs = log_dirs::query(client, &live, None).await;
         let sizes = log_dirs::sizes(&dirs);
         let mut partitions = BTreeMap::new();
         for (topic, known) in metadata.topics {

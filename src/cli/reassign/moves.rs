@@ -71,7 +71,7 @@ pub(super) fn by_topic<'a>(
     topics
 }
 
-/// Why the controller rejected a partition, or `None` if it accepted it.
+/// Why the controller refused a partition, or `None` if it accepted it.
 pub(super) type Refusal = Option<(ErrorCode, String)>;
 
 /// Requests new replicas for partitions. `None` cancels a partition's move.

@@ -29,11 +29,12 @@ pub(super) struct Outcome {
 impl Outcomes {
     pub(super) fn add(
         &mut self,
-        (topic, partition): Name,
+        name: Name,
         replicas: Vec<i32>,
         status: &'static str,
         refusal: Refusal,
     ) {
+        let (topic, partition) = name;
         let (code, message) = refusal.unzip();
         self.partitions.push(Outcome {
             topic,

@@ -110,7 +110,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         bail!("--out and --back name the same file: choose two names");
     }
     let mut client = options.reporting.connect.client()?;
-    let layout = Layout::ask(&mut client, &options.topics).await?;
+    let layout = Layout::query(&mut client, &options.topics).await?;
     let extent = if options.balance {
         Extent::Even
     } else {
@@ -119,12 +119,17 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let targets = targets(
         &layout,
         &options.to.into_iter().collect_tree(),
-        (options.replication_factor, extent),
+        options.replication_factor,
+        extent,
     )?;
     let plan = Plan::of(&layout, &targets, options.throttle);
     let file = |targets| PlanFile::new(Some(layout.cluster_id.clone()), targets);
     if let Some(path) = &options.back {
-        file(layout.partitions.iter().map(as_it_is).collect()).write_rollback(path)?;
+        let current = layout
+            .partitions
+            .iter()
+            .map(|(name, now)| current_target(name, now));
+        file(current.collect()).write_rollback(path)?;
     }
     match &options.out {
         Some(path) if path.as_os_str() == "-" => return file(targets).print(),
@@ -142,7 +147,7 @@ pub(crate) async fn without(
     throttle: Option<u64>,
     is_forced: bool,
 ) -> Result<(BTreeSet<String>, String)> {
-    let mut layout = Layout::ask(client, &[]).await?;
+    let mut layout = Layout::query(client, &[]).await?;
     let Some(broker) = layout.brokers.get_mut(&id) else {
         bail!(
             "there is no broker {id}: `ottla broker list` shows them. To take out a node that is \
@@ -161,7 +166,7 @@ pub(crate) async fn without(
     if is_forced {
         layout.dirs.clear();
     }
-    let targets = targets(&layout, &BTreeSet::new(), (None, Extent::Needed))
+    let targets = targets(&layout, &BTreeSet::new(), None, Extent::Needed)
         .with_context(|| format!("broker {id} cannot be decommissioned"))?;
     let plan = Plan::of(&layout, &targets, throttle);
     if let Some(Problem {
@@ -178,7 +183,8 @@ pub(crate) async fn without(
     Ok((topics, plan.summary()))
 }
 
-pub(super) fn as_it_is(((topic, index), now): (&Name, &Located)) -> Target {
+pub(super) fn current_target(name: &Name, now: &Located) -> Target {
+    let (topic, index) = name;
     Target::new(topic.clone(), *index, now.replicas.clone())
 }
 
@@ -186,7 +192,8 @@ pub(super) fn as_it_is(((topic, index), now): (&Name, &Located)) -> Target {
 pub(super) fn targets(
     layout: &Layout,
     only: &BTreeSet<i32>,
-    (factor, extent): (Option<u16>, Extent),
+    factor: Option<u16>,
+    extent: Extent,
 ) -> Result<Vec<Target>> {
     let mut topics: BTreeMap<&str, usize> = BTreeMap::new();
     let silent = layout.silent_brokers();
@@ -390,7 +397,7 @@ mod tests {
                 dirs: dirs.into(),
                 ..Layout::default()
             };
-            let targets = targets(&layout, &BTreeSet::new(), (Some(2), Extent::Needed)).unwrap();
+            let targets = targets(&layout, &BTreeSet::new(), Some(2), Extent::Needed).unwrap();
             assert_eq!(targets[0].replicas, answering);
         }
     }

@@ -60,7 +60,7 @@ pub(crate) async fn release(client: &mut Client, finished: Finished<'_>) -> Resu
     if !throttle::ends_by_itself(client).await? {
         return edit_settings(client, finished).await;
     }
-    ask_controller(client).await?;
+    request_throttle_removal(client).await?;
     let topics = forgotten(client).await?;
     if !topics.is_empty() {
         say(&format!(
@@ -75,7 +75,7 @@ pub(crate) async fn release(client: &mut Client, finished: Finished<'_>) -> Resu
 /// Like [`release`], but also removes a throttle that Kafka's tool or an earlier release has set for the partitions of a plan.
 pub(super) async fn release_plan(client: &mut Client, names: &BTreeSet<Name>) -> Result<()> {
     if throttle::ends_by_itself(client).await? {
-        ask_controller(client).await?;
+        request_throttle_removal(client).await?;
         if !is_any_throttled(client, names).await? {
             return Ok(());
         }
@@ -85,14 +85,14 @@ pub(super) async fn release_plan(client: &mut Client, names: &BTreeSet<Name>) ->
 
 /// Asks the controller to remove the throttles of finished moves now. It would otherwise do so
 /// within seconds.
-async fn ask_controller(client: &mut Client) -> Result<()> {
+async fn request_throttle_removal(client: &mut Client) -> Result<()> {
     // Without a throttle, the user needs no permission to change settings.
     if throttle::rate(client).await?.is_none() {
         return Ok(());
     }
     let end = |name: &str| throttle::change(Kind::Broker, name, [(MARKER, Some(END.to_owned()))]);
     let mut changes = vec![end("")];
-    let status = Status::ask(client, None).await?;
+    let status = Status::query(client, None).await?;
     for broker in client.cluster().await?.brokers {
         if status.are_directories_idle(broker.id) {
             changes.push(end(&broker.id.to_string()));
@@ -135,7 +135,7 @@ async fn edit_settings(client: &mut Client, finished: Finished<'_>) -> Result<()
     let topics = topics.map(|(topic, lists)| throttle::change(Kind::Topic, &topic, lists));
     let mut changes: Vec<_> = topics.collect();
     if throttle::rate(client).await?.is_some() {
-        if throttled.is_empty() && Status::ask(client, None).await?.is_empty() {
+        if throttled.is_empty() && Status::query(client, None).await?.is_empty() {
             unlimited.extend(cluster.brokers.iter().map(|one| one.id));
         } else if !throttled.is_empty() {
             say(&format!(

@@ -67,7 +67,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let is_drawn = io::stdout().is_terminal() && format == OutputFormat::Table;
     let mut last = String::new();
     loop {
-        let status = Status::ask(&mut client, None).await?;
+        let status = Status::query(&mut client, None).await?;
         if !options.watch {
             directories::warn_of(&status.silent_brokers);
             return print(&status, format);
@@ -106,7 +106,7 @@ impl Move {
 
 impl Status {
     /// Describes all moves in progress, or only those of the partitions in `of`.
-    pub(super) async fn ask(client: &mut Client, of: Option<&BTreeSet<Name>>) -> Result<Self> {
+    pub(super) async fn query(client: &mut Client, of: Option<&BTreeSet<Name>>) -> Result<Self> {
         let mut ongoing = moves::ongoing(client).await?;
         if let Some(names) = of {
             ongoing.retain(|name, _| names.contains(name));
@@ -114,7 +114,7 @@ impl Status {
         let throttle_bytes = throttle::rate(client).await?;
         let metadata = client.metadata(Topics::All).await?;
         let brokers: Vec<_> = metadata.brokers.keys().copied().collect();
-        let dirs = log_dirs::ask(client, &brokers, of.map(moves::by_topic).as_ref()).await;
+        let dirs = log_dirs::query(client, &brokers, of.map(moves::by_topic).as_ref()).await;
         let sizes = log_dirs::sizes(&dirs);
         let cluster = client.cluster().await?;
         let mut standing = Standing {

@@ -56,7 +56,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
         return Ok(());
     };
     let ongoing = moves::ongoing(&mut client).await?;
-    let has_directories = Status::ask(&mut client, None).await?.has_directory_moves();
+    let has_directories = Status::query(&mut client, None)
+        .await?
+        .has_directory_moves();
     if ongoing.is_empty() && !has_directories {
         bail!("no reassignment is running, so there is nothing to throttle");
     }

@@ -50,7 +50,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     release_plan(&mut client, &names).await
 }
 
-/// Returns the status of each partition, or the reason why its move was rejected.
+/// Returns the status of each partition, or the reason why its move was refused.
 pub(super) async fn outcomes(
     client: &mut Client,
     targets: &[Target],
@@ -63,7 +63,7 @@ pub(super) async fn outcomes(
         .flat_map(Target::directories)
         .map(|(id, _)| id)
         .collect_tree();
-    let dirs = log_dirs::ask(client, &Vec::from_iter(brokers), None).await;
+    let dirs = log_dirs::query(client, &Vec::from_iter(brokers), None).await;
     let mut outcomes = Outcomes::default();
     for target in targets {
         let name = target.name();

@@ -77,7 +77,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             format!("/config{scope}"),
         ),
     ];
-    // A read-only subject rejects a new level, so change the level before making it read-only.
+    // A read-only subject refuses a new level, so change the level before making it read-only.
     if options
         .mode
         .as_ref()

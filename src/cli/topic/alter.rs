@@ -91,7 +91,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             .iter()
             .any(|change| change.name == "min.insync.replicas");
         for (topic, (_, refusal)) in
-            with_factor(&mut client, (&edits.topics, factor), &moving, true).await?
+            with_factor(&mut client, &edits.topics, factor, &moving, true).await?
         {
             if let Some((_, reason)) = refusal {
                 bail!("nothing was changed: topic {topic}, {reason}");
@@ -112,13 +112,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
         .await?;
     }
     if let Some(factor) = options.replication_factor {
-        let asked = with_factor(
+        let factor_change = with_factor(
             &mut client,
-            (&edits.topics, factor),
+            &edits.topics,
+            factor,
             &options.moving,
             edits.dry_run,
         );
-        for (topic, (state, refusal)) in asked.await? {
+        for (topic, (state, refusal)) in factor_change.await? {
             match refusal {
                 Some((code, message)) => outcomes.failed(topic, code, Some(&message)),
                 None => outcomes.done(topic, edits.done(state)),

@@ -121,11 +121,11 @@ async fn differences(client: &mut Client, name: &str, options: &Options) -> Resu
         }
     };
     if options.partitions.is_some() || options.replication_factor.is_some() {
-        let asked = Topics::Named {
+        let requested = Topics::Named {
             names: &[name.to_owned()],
             may_create: false,
         };
-        let metadata = client.metadata(asked).await?;
+        let metadata = client.metadata(requested).await?;
         let topic = metadata.existing(name)?;
         if let Some(wanted) = options.partitions {
             compare(

@@ -100,11 +100,11 @@ async fn warn_of_dead_letters(client: &mut Client, names: &[String]) -> Result<(
 }
 
 async fn plan(client: &mut Client, names: &[String], if_exists: bool) -> Result<Outcomes> {
-    let asked = Topics::Named {
+    let requested = Topics::Named {
         names,
         may_create: false,
     };
-    let metadata = client.metadata(asked).await?;
+    let metadata = client.metadata(requested).await?;
     let brokers: Vec<_> = metadata.brokers.keys().map(i32::to_string).collect();
     let enabled =
         configs::readable(client, Kind::Broker, &brokers, &["delete.topic.enable"]).await?;

@@ -77,7 +77,7 @@ pub(crate) async fn restorable(client: &mut Client) -> Result<Vec<String>, Clien
 /// The message for a missing topic, if the cluster still keeps it.
 pub(crate) async fn how_to_restore(client: &mut Client, name: &str) -> Option<String> {
     let found = kept(client, Some(&[name.to_owned()])).await.ok()?;
-    let until = moment(found.first()?.until_ms);
+    let until = rfc3339_seconds(found.first()?.until_ms);
     Some(format!(
         "topic {name} was deleted, and `ottla topic restore {name}` can bring it back until {until}"
     ))
@@ -93,7 +93,7 @@ pub(super) fn not_kept(name: &str, id: Option<&str>) -> String {
 }
 
 /// A time to the second.
-pub(super) fn moment(ms: i64) -> String {
+pub(super) fn rfc3339_seconds(ms: i64) -> String {
     rfc3339(ms - ms % 1000)
 }
 
@@ -108,8 +108,8 @@ impl Report for Listing {
                 &kept.topic,
                 &kept.topic_id,
                 &kept.partitions,
-                &moment(kept.deleted_at_ms),
-                &moment(kept.until_ms),
+                &rfc3339_seconds(kept.deleted_at_ms),
+                &rfc3339_seconds(kept.until_ms),
             ]);
         }
         table.write(out)

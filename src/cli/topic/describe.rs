@@ -122,8 +122,8 @@ struct PartitionDescription {
 
 pub(super) async fn run(mut options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
-    // A search for partitions in trouble must not miss those of internal topics.
-    let internal = Internal::included_if(options.internal || !options.filters.are_off());
+    // A search for unhealthy partitions must not miss those of internal topics.
+    let internal = Internal::included_if(options.internal || !options.filters.is_empty());
     if options.regex {
         options.topics = matching(&mut client, &options.topics, internal).await?;
     }
@@ -153,7 +153,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     let tiered: Vec<_> = tiered.map(|(name, _)| name).collect();
     let known = Known {
         sizes: log_dirs::sizes(
-            &log_dirs::ask(&client, &brokers, Some(&partitions.collect_tree())).await,
+            &log_dirs::query(&client, &brokers, Some(&partitions.collect_tree())).await,
         ),
         eligible: eligible_leaders(&mut client, &names).await?,
         ends: ends(&mut client, &names, &metadata).await,
@@ -193,7 +193,7 @@ impl Options {
             mut partitions,
         } = self.sections;
         // A partition filter implies the section with the partitions.
-        partitions |= !self.filters.are_off();
+        partitions |= !self.filters.is_empty();
         let all = !(summary || configs || partitions);
         Sections {
             summary: summary || all,
@@ -204,12 +204,12 @@ impl Options {
 }
 
 impl Filters {
-    fn are_off(self) -> bool {
+    fn is_empty(self) -> bool {
         !(self.under_replicated || self.under_min_isr || self.unavailable)
     }
 
     fn want(self, partition: &Partition, min_isr: Option<usize>, metadata: &Metadata) -> bool {
-        self.are_off()
+        self.is_empty()
             || (self.under_replicated && partition.is_under_replicated())
             || (self.under_min_isr && partition.is_under_min_isr(min_isr))
             || (self.unavailable && !metadata.is_available(partition))
@@ -247,7 +247,7 @@ impl Known {
         let partitions: Vec<_> = wanted
             .map(|(&index, one)| self.partition(&name, index, one))
             .collect();
-        if partitions.is_empty() && !options.filters.are_off() {
+        if partitions.is_empty() && !options.filters.is_empty() {
             return None;
         }
         let remote_bytes = |index: &i32| self.tiers.get(&(name.clone(), *index))?.remote_bytes;

@@ -131,11 +131,11 @@ async fn extend(
 
 /// Whether the topic is known to have exactly `count` partitions.
 async fn has_partitions(client: &mut Client, name: &str, count: i32) -> bool {
-    let asked = Topics::Named {
+    let requested = Topics::Named {
         names: &[name.to_owned()],
         may_create: false,
     };
-    let Ok(metadata) = client.metadata(asked).await else {
+    let Ok(metadata) = client.metadata(requested).await else {
         return false;
     };
     metadata
@@ -149,12 +149,12 @@ async fn survey(
     topics: &[String],
     count: i32,
 ) -> Result<(BTreeMap<String, i32>, Readers)> {
-    let asked = Topics::Named {
+    let requested = Topics::Named {
         names: topics,
         may_create: false,
     };
     let mut old_counts = BTreeMap::new();
-    for (name, topic) in client.metadata(asked).await?.topics {
+    for (name, topic) in client.metadata(requested).await?.topics {
         let old_count = i32::try_from(topic.partition_count())?;
         // Skip the other topics, because the change itself reports their errors.
         if !topic.error.is_error() && old_count < count {

@@ -9,7 +9,7 @@ use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use ottla_wire::messages::restore_topic::RestoreTopicRequest;
 use serde::Serialize;
 
-use super::deleted::{Kept, kept, moment, not_kept};
+use super::deleted::{Kept, kept, not_kept, rfc3339_seconds};
 use crate::Reporting;
 use crate::dry_run::DryRun;
 use crate::output::{Report, print};
@@ -48,11 +48,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let kept = choose(&mut client, &options).await?;
     let name = options.new_name.as_ref().unwrap_or(&options.name);
     if options.dry_run.is_on {
-        let asked = Topics::Named {
+        let requested = Topics::Named {
             names: std::slice::from_ref(name),
             may_create: false,
         };
-        if client.metadata(asked).await?.existing(name).is_ok() {
+        if client.metadata(requested).await?.existing(name).is_ok() {
             bail!("a topic named {name} exists: choose another name with --as");
         }
         let change = format!("restore the topic with the id {} as {name}", kept.topic_id);
@@ -96,7 +96,13 @@ async fn choose(client: &mut Client, options: &Options) -> Result<Kept> {
     let mut found = kept(client, Some(std::slice::from_ref(name))).await?;
     found.retain(|kept| id.is_none_or(|id| kept.topic_id == id));
     if found.len() > 1 {
-        let each = |it: &Kept| format!("{} (deleted {})", it.topic_id, moment(it.deleted_at_ms));
+        let each = |it: &Kept| {
+            format!(
+                "{} (deleted {})",
+                it.topic_id,
+                rfc3339_seconds(it.deleted_at_ms)
+            )
+        };
         let all: Vec<_> = found.iter().map(each).collect();
         bail!(
             "{} deleted topics were called {name}; choose one with --id: {}",

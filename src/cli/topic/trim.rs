@@ -203,10 +203,10 @@ async fn delete(client: &mut Client, topic: &str, cuts: &mut [Cut]) -> Result<Op
         may_create: false,
     };
     // A repeated request deletes nothing more, so all of them may be sent again after a change of leader.
-    let ask = async |client: &Client, metadata: &Metadata| {
-        ask_leaders(client, metadata, topic, cuts).await
+    let query = async |client: &Client, metadata: &Metadata| {
+        delete_at_leaders(client, metadata, topic, cuts).await
     };
-    let answers = client.ask_brokers(topics, ask).await.context(
+    let answers = client.ask_brokers(topics, query).await.context(
         "some partitions may have been trimmed; `ottla topic offsets --time earliest` shows where they start",
     )?;
     let mut refusal = None;
@@ -224,7 +224,7 @@ async fn delete(client: &mut Client, topic: &str, cuts: &mut [Cut]) -> Result<Op
 }
 
 /// The new start of each partition, or its leader's final refusal.
-async fn ask_leaders(
+async fn delete_at_leaders(
     client: &Client,
     metadata: &Metadata,
     topic: &str,
@@ -240,8 +240,8 @@ async fn ask_leaders(
     for cut in cuts.iter().filter(|cut| cut.deleted > 0) {
         let leader = listed.get(&cut.partition).and_then(|listed| listed.leader);
         let leader = leader.ok_or_else(|| failure(cut.partition, ErrorCode::LeaderNotAvailable))?;
-        let asked = by_leader.entry(leader).or_default();
-        asked.push(DeleteRecordsPartition {
+        let of_leader = by_leader.entry(leader).or_default();
+        of_leader.push(DeleteRecordsPartition {
             partition_index: cut.partition,
             offset: cut.log_start_offset,
         });

@@ -73,7 +73,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
         .zip(options.partition.zip(options.start_offset));
     let outcome = match (&options.id, place) {
         (Some(id), _) => fence(&mut client, id, &options).await?,
-        (None, Some((topic, place))) => abort_hanging(&mut client, topic, place, &options).await?,
+        (None, Some((topic, (partition, start)))) => {
+            abort_hanging(&mut client, topic, partition, start, &options).await?
+        }
         (None, None) => {
             bail!("name a transactional id, or --topic, --partition and --start-offset")
         }
@@ -123,7 +125,8 @@ async fn fence(client: &mut Client, id: &str, options: &Options) -> Result<Outco
 async fn abort_hanging(
     client: &mut Client,
     topic: &String,
-    (partition, start): (i32, i64),
+    partition: i32,
+    start: i64,
     options: &Options,
 ) -> Result<Outcome> {
     let names = std::slice::from_ref(topic);

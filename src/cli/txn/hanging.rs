@@ -51,9 +51,9 @@ pub(super) async fn owners(client: &mut Client, open: &[Producer]) -> Result<Vec
         ..ListTransactionsRequest::default()
     };
     let mut known = BTreeMap::new();
-    let ask =
+    let query =
         async |client: &Client, metadata: &Metadata| list_whole(client, metadata, &request).await;
-    let listed = client.ask_brokers(Topics::NONE, ask).await;
+    let listed = client.ask_brokers(Topics::NONE, query).await;
     for listed in
         listed.context("cannot tell which transactions are hanging, because some coordinators could not be queried")?
     {

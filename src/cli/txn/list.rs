@@ -96,8 +96,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         duration_filter: options.older_than.map_or(-1, millis),
         ..ListTransactionsRequest::default()
     };
-    let ask = async |client: &Client, broker: i32| list(client, broker, &request).await;
-    let listing = coordinators::list(&mut client, TRANSACTION_TOPIC, ask).await?;
+    let query = async |client: &Client, broker: i32| list(client, broker, &request).await;
+    let listing = coordinators::list(&mut client, TRANSACTION_TOPIC, query).await?;
     let mut transactions = listing.entries;
     // Brokers treat an id without a transaction as if its transaction had started in 1970.
     transactions.retain(|one| options.older_than.is_none() || one.state != "Empty");

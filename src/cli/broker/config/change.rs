@@ -77,7 +77,7 @@ async fn change(values: Vec<(&str, Option<String>)>, options: &Options) -> Resul
     // Prefer the broker itself, because it validates the key stores that are set for it. The
     // settings of a stopped broker can be changed through any other broker.
     let own = id.and_then(|id| live.get(&id));
-    let (before, asked) = of_brokers(&mut client, id.filter(|_| own.is_some())).await?;
+    let (before, query_outcome) = of_brokers(&mut client, id.filter(|_| own.is_some())).await?;
     if let Some(broker) = own {
         client = client.only(broker.address.clone());
     }
@@ -144,7 +144,7 @@ async fn change(values: Vec<(&str, Option<String>)>, options: &Options) -> Resul
             }
         }
     }
-    if let Err(error) = asked {
+    if let Err(error) = query_outcome {
         say(&format!(
             "warning: a broker could not be asked for its own values of {}: {}",
             keys.join(", "),

@@ -41,7 +41,7 @@ impl History {
             times_ms: query.points().map(|it| query.span.end_ms(it)).collect(),
             ..Self::default()
         };
-        let asked: Vec<i32> = parts.keys().copied().collect();
+        let requested: Vec<i32> = parts.keys().copied().collect();
         let mut down = BTreeSet::<i32>::new();
         let mut crowded = BTreeSet::<i32>::new();
         let mut sampled_ms = i64::MAX;
@@ -54,7 +54,7 @@ impl History {
             for entry in part.into_iter().flatten() {
                 match entry {
                     Entry::Brokers(all) => {
-                        down.extend(all.into_iter().filter(|it| !asked.contains(it)));
+                        down.extend(all.into_iter().filter(|it| !requested.contains(it)));
                     }
                     Entry::SampledMs(time) => sampled_ms = sampled_ms.min(time),
                     Entry::Crowded => crowded.extend([id]),

@@ -120,7 +120,7 @@ pub(super) struct Layout {
     /// In the order in which they were added.
     pub(super) nodes: Vec<Node>,
     /// The highest node id ever used. It is kept when that node is removed, because a cluster
-    /// rejects the id of a decommissioned node.
+    /// refuses the id of a decommissioned node.
     highest_id: Option<i32>,
     pub(super) aliases: Vec<String>,
     pub(super) settings: BTreeMap<String, String>,

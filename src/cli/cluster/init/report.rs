@@ -63,7 +63,7 @@ impl<'a> Outcome<'a> {
     }
 
     /// Returns the file's path, quoted for a shell if necessary.
-    fn word(&self, file: &str) -> String {
+    fn quoted_path(&self, file: &str) -> String {
         let path = self.directory.path(file).display().to_string();
         if path
             .chars()
@@ -118,7 +118,7 @@ impl<'a> Outcome<'a> {
              \tsudo install -o ottla -m 600 -t /etc/ottla {name}/* && sudo systemctl enable --now ottla\n\
              Or as any user who may write to {data} (--data names another directory):\n\
              \tottla node start --config-file {name}/{file}",
-            source = self.word(&name),
+            source = self.quoted_path(&name),
             target = ottla_config::Bracketed(host),
             file = server::FILE,
         ));
@@ -130,23 +130,23 @@ impl<'a> Outcome<'a> {
                 "When the nodes run, send a first record as the user admin:\n\
                  \texport OTTLA_COMMAND_CONFIG={}\n\
                  \techo hello | ottla produce greetings",
-                self.word(ADMIN)
+                self.quoted_path(ADMIN)
             ),
             format!(
                 "Give each application a user, ACLs and the files in {}.",
-                self.word(APPLICATIONS)
+                self.quoted_path(APPLICATIONS)
             ),
             format!(
                 "Give Prometheus the files in {}, and its user:\n\
                  \tottla user create prometheus --new-password-file {}\n\
                  \tottla acl add --allow prometheus --operation describe --cluster",
-                self.word(PROMETHEUS),
-                self.word(PROMETHEUS_PASSWORD)
+                self.quoted_path(PROMETHEUS),
+                self.quoted_path(PROMETHEUS_PASSWORD)
             ),
             format!(
                 "Keep a private copy of {} outside the cluster. No backup contains it.\n\
                  You need it to add nodes, to renew the certificates and to restore a backup.",
-                self.word("")
+                self.quoted_path("")
             ),
         ]);
     }
@@ -167,7 +167,7 @@ impl<'a> Outcome<'a> {
             ),
             format!(
                 "Give Prometheus the new job in {}. Clients need no change.",
-                self.word(PROMETHEUS)
+                self.quoted_path(PROMETHEUS)
             ),
         ]);
     }

@@ -16,7 +16,7 @@ const WARNINGS_MAX: u64 = 10;
 
 pub(in crate::consume) struct Waiting {
     cache: Cache,
-    questions: tokio::sync::mpsc::Sender<SchemaId>,
+    requests: tokio::sync::mpsc::Sender<SchemaId>,
     answers: mpsc::Receiver<Entry>,
     failures: u64,
 }
@@ -24,19 +24,19 @@ pub(in crate::consume) struct Waiting {
 impl Waiting {
     /// Starts the thread that asks the registry.
     pub(in crate::consume) fn start(mut registry: Registry) -> Result<Self> {
-        let (questions, mut asked) = tokio::sync::mpsc::channel(1);
+        let (requests, mut requested_ids) = tokio::sync::mpsc::channel(1);
         let (answer, answers) = mpsc::sync_channel(1);
         let runtime = crate::runtime()?;
         std::thread::spawn(move || {
             runtime.block_on(async {
-                while let Some(id) = asked.recv().await {
+                while let Some(id) = requested_ids.recv().await {
                     let _ = answer.send(fetch(&mut registry, id).await);
                 }
             });
         });
         Ok(Self {
             cache: Cache::default(),
-            questions,
+            requests,
             answers,
             failures: 0,
         })
@@ -48,7 +48,7 @@ impl Waiting {
                 Ok(reading) => break reading,
                 Err(id) => {
                     let entry = self
-                        .questions
+                        .requests
                         .try_send(id)
                         .ok()
                         .and_then(|()| self.answers.recv().ok());

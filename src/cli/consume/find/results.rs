@@ -168,7 +168,7 @@ impl Range {
     pub(super) fn push(&mut self, found: Match) {
         self.match_bytes += found.bytes;
         self.matches.push_back(found);
-        while is_too_much(self.matches.len(), self.match_bytes, self.count_max) {
+        while exceeds_limits(self.matches.len(), self.match_bytes, self.count_max) {
             self.left_out = if self.is_forward {
                 self.matches.pop_back()
             } else {
@@ -194,7 +194,7 @@ impl Range {
     }
 }
 
-const fn is_too_much(count: usize, bytes: usize, count_max: usize) -> bool {
+const fn exceeds_limits(count: usize, bytes: usize, count_max: usize) -> bool {
     count > count_max || (count > 1 && bytes > BYTES_MAX)
 }
 
@@ -206,7 +206,7 @@ pub(super) struct Results {
     is_forward: bool,
     count: usize,
     bytes: usize,
-    /// The rank of the best match that did not fit. Worse matches are rejected, so that the results
+    /// The rank of the best match that did not fit. Worse matches are left out, so that the results
     /// have no gaps.
     cut: Option<i64>,
 }
@@ -292,7 +292,7 @@ impl Results {
             self.cut_at(left_out.timestamp);
         }
         while let Some((worst, rank)) = self.worst()
-            && (is_too_much(self.count, self.bytes, self.count_max)
+            && (exceeds_limits(self.count, self.bytes, self.count_max)
                 || (self.count > 1 && self.cut.is_some_and(|cut| rank > cut)))
             && let Some(last) = self
                 .scans

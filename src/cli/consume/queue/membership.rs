@@ -12,7 +12,7 @@ use ottla_wire::messages::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use tokio::time::Instant;
 
 use crate::consume::calls::{Verdict, verdict};
-use crate::consume::member::Part;
+use crate::consume::member::TopicIdPartition;
 use crate::group::share;
 
 /// The member epochs that join and leave a group.
@@ -23,7 +23,7 @@ pub(super) struct Membership {
     group: String,
     id: String,
     epoch: i32,
-    assignment: Vec<Part>,
+    assignment: Vec<TopicIdPartition>,
     next_heartbeat: Instant,
 }
 
@@ -46,7 +46,7 @@ impl Membership {
         &self.id
     }
 
-    pub(super) fn assignment(&self) -> &[Part] {
+    pub(super) fn assignment(&self) -> &[TopicIdPartition] {
         &self.assignment
     }
 
@@ -78,13 +78,13 @@ impl Membership {
         self.next_heartbeat = Instant::now() + Duration::from_millis(interval);
         if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.iter();
-            let parts = topics.flat_map(|topic| {
+            let id_partitions = topics.flat_map(|topic| {
                 topic
                     .partitions
                     .iter()
                     .map(|index| (topic.topic_id, *index))
             });
-            self.assignment = parts.collect();
+            self.assignment = id_partitions.collect();
             self.assignment.sort_unstable();
         }
         Ok(())

@@ -10,7 +10,7 @@ use ottla_wire::messages::share_fetch::{FetchPartition, FetchTopic, ShareFetchRe
 
 use super::membership::Membership;
 use crate::consume::fetch::ANSWER_SIZE_MAX;
-use crate::consume::member::Part;
+use crate::consume::member::TopicIdPartition;
 
 /// The session epochs that open and close a session.
 const OPEN: i32 = 0;
@@ -23,7 +23,7 @@ pub(super) struct Session {
     member: String,
     /// The epoch of the next request. It is `OPEN` while a request is in flight, and stays so if that fails.
     epoch: i32,
-    parts: Vec<Part>,
+    id_partitions: Vec<TopicIdPartition>,
 }
 
 impl Session {
@@ -32,32 +32,34 @@ impl Session {
             group: membership.group().to_owned(),
             member: membership.id().to_owned(),
             epoch: OPEN,
-            parts: Vec::new(),
+            id_partitions: Vec::new(),
         }
     }
 
-    /// `parts` must be sorted.
+    /// `id_partitions` must be sorted.
     pub(super) async fn fetch(
         &mut self,
         link: &Link,
-        parts: Vec<Part>,
+        id_partitions: Vec<TopicIdPartition>,
         records: u16,
         wait: Duration,
     ) -> Result<Answer<ShareFetchRequest<'static>>> {
-        if parts != self.parts {
-            (self.epoch, self.parts) = (OPEN, parts);
+        if id_partitions != self.id_partitions {
+            (self.epoch, self.id_partitions) = (OPEN, id_partitions);
         }
         let epoch = mem::replace(&mut self.epoch, OPEN);
         let topics = self
-            .parts
+            .id_partitions
             .chunk_by(|one, next| one.0 == next.0)
-            .filter_map(|parts| {
-                let partitions = parts.iter().map(|&(_, partition_index)| FetchPartition {
-                    partition_index,
-                    ..FetchPartition::default()
-                });
+            .filter_map(|id_partitions| {
+                let partitions = id_partitions
+                    .iter()
+                    .map(|&(_, partition_index)| FetchPartition {
+                        partition_index,
+                        ..FetchPartition::default()
+                    });
                 Some(FetchTopic {
-                    topic_id: parts.first()?.0,
+                    topic_id: id_partitions.first()?.0,
                     partitions: partitions.collect(),
                 })
             });

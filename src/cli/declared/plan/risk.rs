@@ -5,7 +5,7 @@ use ottla_config::share::DEAD_LETTER_TOPIC;
 use ottla_metadata::mirror::DELETE_PROTECTION;
 
 use super::Edit;
-use crate::declared::settings::{self, Sooner};
+use crate::declared::settings::{self, SoonerDeletion};
 use crate::queue::COPIES_RECORD;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, serde::Serialize)]
@@ -48,11 +48,11 @@ pub(super) fn of_edit(edit: &Edit, inherited: Option<&str>) -> Option<Risk> {
         return Some(Risk::DeleteTopics);
     }
     let may_be_below = |low, high| limit(low).unwrap_or(0.0) < limit(high).unwrap_or(f64::INFINITY);
-    let is_sooner = match settings::lets_records_go(&edit.key)? {
-        Sooner::Lower => may_be_below(after, before),
-        Sooner::Higher => may_be_below(before, after),
-        Sooner::Leaving(value) => before == Some(value),
-        Sooner::Becoming(value) => after == Some(value),
+    let is_sooner = match settings::sooner_deletion(&edit.key)? {
+        SoonerDeletion::Lower => may_be_below(after, before),
+        SoonerDeletion::Higher => may_be_below(before, after),
+        SoonerDeletion::Leaving(value) => before == Some(value),
+        SoonerDeletion::Becoming(value) => after == Some(value),
     };
     is_sooner.then_some(Risk::ShorterRetention)
 }

@@ -87,7 +87,8 @@ impl Bookmark {
         Ok(())
     }
 
-    pub(super) fn how_to_move(&self, (topic, index): &Place, offset: i64) -> String {
+    pub(super) fn how_to_move(&self, place: &Place, offset: i64) -> String {
+        let (topic, index) = place;
         format!(
             "ottla group reset-offsets {} --queue --topic {topic}:{index} --to-offset {offset} --execute",
             self.name

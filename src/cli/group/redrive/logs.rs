@@ -131,7 +131,8 @@ impl Logs {
             .with_context(|| format!("a leader of {topic} did not report its offsets; try again"))
     }
 
-    async fn leader(&mut self, (topic, index): &Place) -> Result<(Arc<Link>, Uuid)> {
+    async fn leader(&mut self, place: &Place) -> Result<(Arc<Link>, Uuid)> {
+        let (topic, index) = place;
         self.look_up(topic).await?;
         let topic = self.known.existing(topic)?;
         let leader = topic.partitions.get(index).and_then(|it| it.leader);

@@ -46,7 +46,8 @@ impl Redriven {
         }
     }
 
-    pub(super) fn add_lost(&mut self, (topic, index): &Place, offset: i64) {
+    pub(super) fn add_lost(&mut self, place: &Place, offset: i64) {
+        let (topic, index) = place;
         self.lost += 1;
         if self.lost <= NAMED_LOSSES_MAX {
             self.warnings.insert(format!(

@@ -79,7 +79,7 @@ impl FromStr for Age {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let span = text.parse::<Span>().ok();
-        // Months have no fixed length, so they are rejected. A day has 24 hours, as in Kafka's
+        // Months have no fixed length, so they are refused. A day has 24 hours, as in Kafka's
         // tool.
         let duration =
             span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());

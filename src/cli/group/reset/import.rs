@@ -46,7 +46,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
     let target = check_group(&mut client, &group, options.queue).await?;
     let mut names: Vec<_> = file.offsets.keys().map(|key| key.0.clone()).collect();
     names.dedup();
-    let asked = Topics::Named {
+    let requested = Topics::Named {
         names: &names,
         may_create: false,
     };
@@ -54,8 +54,11 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         topic: topic.clone(),
         partitions: Some(vec![*partition]),
     });
-    let partitions = of_scopes(&scopes.collect::<Vec<_>>(), &client.metadata(asked).await?)
-        .with_context(|| format!("nothing was imported from {name}"))?;
+    let partitions = of_scopes(
+        &scopes.collect::<Vec<_>>(),
+        &client.metadata(requested).await?,
+    )
+    .with_context(|| format!("nothing was imported from {name}"))?;
     let goals = file.offsets.values().map(|offset| Goal::Offset(*offset));
     let committed = inspect::offsets(&mut client, &group, target.is_share).await?;
     let goals = partitions.into_iter().zip(goals).collect_tree();

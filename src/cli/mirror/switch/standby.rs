@@ -7,7 +7,7 @@ use ottla_client::mirror::{MirrorStatus, Order, PartitionState};
 use ottla_metadata::mirror::MirrorState;
 
 use super::pair::{NO_STANDBY, Pair};
-use super::steps::{self, Aftermath, Done, Failure, Standing, Step};
+use super::steps::{self, Aftermath, Done, Failure, PromotionState, Step};
 use super::{AT_SOURCE, Switch, UNCHANGED};
 use crate::mirror::progress::{Lag, partitions};
 use crate::mirror::receipt::Outcome;
@@ -165,7 +165,9 @@ async fn give_up(pair: &mut Pair<'_>, before: Done, error: Error) -> Error {
     let failure = Failure {
         was_read_only: before.is_source_read_only,
         is_order_over: error.is::<Declined>(),
-        standby: status.as_ref().map_or(Standing::Unknown, standing),
+        standby: status
+            .as_ref()
+            .map_or(PromotionState::Unknown, promotion_state),
     };
     let state = match steps::after_failure(failure) {
         Aftermath::MakeWritable => {
@@ -192,14 +194,14 @@ async fn give_up(pair: &mut Pair<'_>, before: Done, error: Error) -> Error {
     anyhow!("{}. {state}", message(&error))
 }
 
-fn standing(status: &MirrorStatus) -> Standing {
+fn promotion_state(status: &MirrorStatus) -> PromotionState {
     if status.state == MirrorState::Promoted {
-        return Standing::Promoted;
+        return PromotionState::Promoted;
     }
     let has_begun = |state| matches!(state, PartitionState::Promoting | PartitionState::Promoted);
     let has_promoted_topic = status.topics.iter().any(|it| it.promotion.is_some());
     if has_promoted_topic || partitions(status).any(|it| has_begun(it.state)) {
-        return Standing::Promoting;
+        return PromotionState::Promoting;
     }
-    Standing::Following
+    PromotionState::Following
 }

@@ -32,7 +32,7 @@ pub(super) const fn next(done: Done) -> Step {
 
 /// The state of the standby's promotion, as the standby reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum PromotionState {
     Following,
     /// Some topics are frozen or promoted.
     Promoting,
@@ -50,7 +50,7 @@ pub(super) struct Failure {
     /// order.
     pub(super) is_order_over: bool,
     /// The state after the failure.
-    pub(super) standby: Standing,
+    pub(super) standby: PromotionState,
 }
 
 /// Whether the source becomes writable again, or why it does not.
@@ -65,13 +65,13 @@ pub(super) enum Aftermath {
 }
 
 pub(super) fn after_failure(failure: Failure) -> Aftermath {
-    if failure.standby == Standing::Promoted {
+    if failure.standby == PromotionState::Promoted {
         return Aftermath::Promoted;
     }
     if failure.was_read_only {
         return Aftermath::WasReadOnly;
     }
-    if !failure.is_order_over || failure.standby != Standing::Following {
+    if !failure.is_order_over || failure.standby != PromotionState::Following {
         return Aftermath::Uncertain;
     }
     Aftermath::MakeWritable
@@ -104,14 +104,29 @@ mod tests {
     #[test]
     fn the_source_becomes_writable_again_only_if_no_promotion_can_follow() {
         for (was_read_only, is_order_over, standby, expected) in [
-            (false, true, Standing::Following, Aftermath::MakeWritable),
-            (false, false, Standing::Following, Aftermath::Uncertain),
-            (false, true, Standing::Promoting, Aftermath::Uncertain),
-            (false, true, Standing::Unknown, Aftermath::Uncertain),
-            (false, true, Standing::Promoted, Aftermath::Promoted),
-            (false, false, Standing::Promoted, Aftermath::Promoted),
-            (true, true, Standing::Promoted, Aftermath::Promoted),
-            (true, true, Standing::Following, Aftermath::WasReadOnly),
+            (
+                false,
+                true,
+                PromotionState::Following,
+                Aftermath::MakeWritable,
+            ),
+            (
+                false,
+                false,
+                PromotionState::Following,
+                Aftermath::Uncertain,
+            ),
+            (false, true, PromotionState::Promoting, Aftermath::Uncertain),
+            (false, true, PromotionState::Unknown, Aftermath::Uncertain),
+            (false, true, PromotionState::Promoted, Aftermath::Promoted),
+            (false, false, PromotionState::Promoted, Aftermath::Promoted),
+            (true, true, PromotionState::Promoted, Aftermath::Promoted),
+            (
+                true,
+                true,
+                PromotionState::Following,
+                Aftermath::WasReadOnly,
+            ),
         ] {
             let failure = Failure {
                 was_read_only,
