@@ -157,6 +157,7 @@ impl Decoder {
 
     /// Chooses the format by the first object, and decodes the held lines. `is_json` says whether these have been JSON so far.
     fn decide(&mut self, first: Option<&Frame>, is_json: bool) -> Result<()> {
+        debug_assert!(self.format.is_none());
         let held = std::mem::take(&mut self.held);
         let text = held.join(&b'\n');
         let fields = first.and_then(|frame| Fields::of(Raw::parse(&frame.text, frame.line).ok()?));
@@ -195,6 +196,7 @@ impl Decoder {
     }
 
     fn text(&mut self, line: Vec<u8>) -> Result<()> {
+        debug_assert_eq!(self.format, Some(Format::Text));
         self.text_lines += 1;
         let number = self.text_lines;
         if self.decoding.format.is_none() && line.iter().any(|byte| b"{\"".contains(byte)) {
@@ -257,6 +259,7 @@ impl Decoder {
     }
 
     fn record(&mut self, frame: &Frame) -> Result<()> {
+        debug_assert_eq!(self.format, Some(Format::Json));
         let line = frame.line;
         let fields = Fields::of(Raw::parse(&frame.text, line)?).context("expected an object")?;
         let given = fields

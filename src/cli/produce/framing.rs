@@ -107,6 +107,7 @@ impl Framer {
 
     /// Reads one token outside of any object, and returns what follows it.
     fn between<'a>(&mut self, text: &'a [u8]) -> Result<&'a [u8]> {
+        debug_assert!(self.object.is_none());
         match (text, self.array) {
             ([b'{', rest @ ..], _) => {
                 self.object = Some(Open::new(self.line));
@@ -160,6 +161,7 @@ impl Open {
 
     /// Consumes bytes up to the end of the object, and returns the rest.
     fn take<'a>(&mut self, text: &'a [u8]) -> Result<&'a [u8]> {
+        debug_assert!(self.depth > 0);
         let mut count = 0;
         for &byte in text {
             count += 1;

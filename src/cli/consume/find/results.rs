@@ -258,6 +258,7 @@ impl Results {
 
     /// Adds the matches of a range that was read up to `read_to`.
     pub(super) fn add(&mut self, partition: i32, range: Range, read_to: i64) {
+        debug_assert_eq!(range.is_forward, self.is_forward);
         let is_forward = self.is_forward;
         let Some(scan) = self.scans.get_mut(&partition) else {
             return;
