@@ -140,12 +140,12 @@ impl<'a> Ledger<'a> {
 
     fn conflicts(&self) -> Vec<Anomaly> {
         let mut found = Vec::new();
-        for (record, deliveries) in &self.deliveries {
+        for (&(key, offset), deliveries) in &self.deliveries {
             for (position, one) in deliveries.iter().enumerate() {
                 for later in &deliveries[position + 1..] {
                     found.extend(
                         one.conflict_with(later)
-                            .map(|class| anomaly(class, *record, &[one, later])),
+                            .map(|class| anomaly(class, key, offset, &[one, later])),
                     );
                 }
             }
@@ -164,9 +164,10 @@ impl<'a> Ledger<'a> {
             .collect();
         let mut found = Vec::new();
         for (record, value) in &log {
+            let (key, offset) = *record;
             let deliveries = self.deliveries.get(record).map_or(&[][..], Vec::as_slice);
             let wrong = deliveries.iter().filter(|one| one.value != value.value);
-            found.extend(wrong.map(|one| anomaly(Class::InconsistentOffsets, *record, &[one])));
+            found.extend(wrong.map(|one| anomaly(Class::InconsistentOffsets, key, offset, &[one])));
             let has = |outcome| {
                 deliveries
                     .iter()
@@ -234,7 +235,7 @@ impl<'a> Ledger<'a> {
     }
 }
 
-fn anomaly(class: Class, (key, offset): (Key, Offset), deliveries: &[&Delivery<'_>]) -> Anomaly {
+fn anomaly(class: Class, key: Key, offset: Offset, deliveries: &[&Delivery<'_>]) -> Anomaly {
     let evidence = Evidence::Offsets {
         key,
         offsets: vec![offset],

@@ -62,7 +62,7 @@ impl Table {
         };
         let (sequence, keys) = (self.sequence, self.keys);
         let pending = self.pending.get_or_insert_with(|| {
-            let (key, value) = draw((&sequence.to_string(), keys), rng);
+            let (key, value) = draw(&sequence.to_string(), keys, rng);
             let batch = record(Some(stamp), now, key, value.as_deref());
             Pending { key, value, batch }
         });
@@ -126,12 +126,17 @@ impl Table {
 }
 
 /// A record of another producer, for one of `keys` keys. `name` must be unique.
-pub(crate) fn by_another((name, keys): (&str, u64), now: WallMillis, rng: &mut Rng) -> Vec<u8> {
-    let (key, value) = draw((name, keys), rng);
+pub(crate) fn other_producers_batch(
+    name: &str,
+    keys: u64,
+    now: WallMillis,
+    rng: &mut Rng,
+) -> Vec<u8> {
+    let (key, value) = draw(name, keys, rng);
     record(None, now, key, value.as_deref())
 }
 
-fn draw((name, keys): (&str, u64), rng: &mut Rng) -> (u64, Option<String>) {
+fn draw(name: &str, keys: u64, rng: &mut Rng) -> (u64, Option<String>) {
     (rng.below(keys), rng.chance(75).then(|| name.to_owned()))
 }
 

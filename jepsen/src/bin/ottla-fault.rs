@@ -94,7 +94,7 @@ enum Command {
 }
 
 #[derive(Subcommand)]
-enum Whole {
+enum RunCommand {
     /// Play the life of a cluster with a store and a standby. Exit code 0: all lifetimes are valid, 1: not, 2: they could not be run.
     Lifetime(Box<fault::Lifetime>),
 }
@@ -103,7 +103,7 @@ enum Whole {
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 struct RunArguments {
     #[command(subcommand)]
-    whole: Option<Whole>,
+    command: Option<RunCommand>,
     /// What is done: a name of `ottla-fault list`, or random
     #[arg(default_value = fault::scenario::RANDOM)]
     scenario: String,
@@ -251,7 +251,7 @@ impl RunArguments {
                 "warning: --faults says what random may do, and changes nothing here"
             );
         }
-        let seed = self.seed.unwrap_or_else(a_seed);
+        let seed = self.seed.unwrap_or_else(new_seed);
         let out = || format!("ottla-fault-{seed}").into();
         Ok(fault::Options {
             program: self.ottla.unwrap_or_else(|| guard.with_file_name("ottla")),
@@ -287,7 +287,7 @@ fn setting(text: &str) -> Result<String, &'static str> {
     pair.ok_or("a setting is KEY=VALUE")
 }
 
-fn a_seed() -> u64 {
+fn new_seed() -> u64 {
     let now = ottla::clock::wall().as_millis();
     // Keep only the last ten digits, so that the seed is short enough to type.
     u64::try_from(now).unwrap_or_default() % 10_000_000_000
@@ -304,8 +304,8 @@ fn tell(text: &impl std::fmt::Display, is_valid: bool) -> anyhow::Result<ExitCod
 }
 
 fn run_under_faults(arguments: RunArguments) -> anyhow::Result<ExitCode> {
-    if let Some(Whole::Lifetime(lifetime)) = &arguments.whole {
-        return Ok(ExitCode::from(if lifetime.run(a_seed())? {
+    if let Some(RunCommand::Lifetime(lifetime)) = &arguments.command {
+        return Ok(ExitCode::from(if lifetime.run(new_seed())? {
             VALID
         } else {
             INVALID

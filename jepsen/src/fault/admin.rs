@@ -19,7 +19,7 @@ use ottla::wire::messages::incremental_alter_configs::{
 };
 use ottla::wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 
-use super::outcome::Trouble;
+use super::outcome::OperationError;
 use super::plan::Build;
 use super::shared::{Shared, TOPIC};
 use super::topic::{ADMIN_WITHIN, ANSWER_WITHIN, DATA_WITHIN, accepted, millis};
@@ -34,7 +34,11 @@ const DELETE: i8 = 1;
 
 impl Shared {
     /// Moves each partition of a topic to these nodes.
-    pub(super) async fn move_to(&self, name: &str, homes: &[Vec<i32>]) -> Result<(), Trouble> {
+    pub(super) async fn move_to(
+        &self,
+        name: &str,
+        homes: &[Vec<i32>],
+    ) -> Result<(), OperationError> {
         let partition = |(index, replicas): (i32, &Vec<i32>)| ReassignablePartition {
             partition_index: index,
             replicas: Some(replicas.clone()),
@@ -48,7 +52,7 @@ impl Shared {
             ..AlterPartitionReassignmentsRequest::default()
         };
         let answer = self.ask(self.any_node(), &request, ANSWER_WITHIN).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         accepted(Some(response.error_code))?;
         let topics = response.responses.iter();
         let mut partitions = topics.flat_map(|topic| &topic.partitions);
@@ -59,7 +63,11 @@ impl Shared {
     }
 
     /// Asks a node to move its replicas of the log workload to one of its directories.
-    pub(super) async fn move_to_directory(&self, node: i32, path: &Path) -> Result<(), Trouble> {
+    pub(super) async fn move_to_directory(
+        &self,
+        node: i32,
+        path: &Path,
+    ) -> Result<(), OperationError> {
         let request = AlterReplicaLogDirsRequest {
             dirs: vec![AlterReplicaLogDir {
                 path: path.to_string_lossy(),
@@ -73,7 +81,7 @@ impl Shared {
     }
 
     /// Asks for the preferred replica of every partition to lead.
-    pub(super) async fn elect_preferred(&self) -> Result<(), Trouble> {
+    pub(super) async fn elect_preferred(&self) -> Result<(), OperationError> {
         let request = ElectLeadersRequest {
             topic_partitions: None,
             timeout_ms: millis(ADMIN_WITHIN),
@@ -85,7 +93,7 @@ impl Shared {
     }
 
     /// Sets the feature level for a build. Every older release knows the first level.
-    pub(super) async fn set_feature_level(&self, build: Build) -> Result<(), Trouble> {
+    pub(super) async fn set_feature_level(&self, build: Build) -> Result<(), OperationError> {
         let (level, upgrade_type) = match build {
             Build::Current => (FEATURE_MAX, UPGRADE),
             // The first level cannot keep the topics that the workload has deleted.
@@ -102,30 +110,33 @@ impl Shared {
             validate_only: false,
         };
         let answer = self.ask(self.any_node(), &request, ANSWER_WITHIN).await?;
-        accepted(Some(answer.decode().map_err(Trouble::Call)?.error_code))
+        accepted(Some(
+            answer.decode().map_err(OperationError::Call)?.error_code,
+        ))
     }
 
     /// Sends the same request as `ottla broker decommission`.
-    pub(super) async fn decommission(&self, node: i32) -> Result<(), Trouble> {
+    pub(super) async fn decommission(&self, node: i32) -> Result<(), OperationError> {
         self.set_assignments(node, Some("none")).await
     }
 
     /// Sends the same request as `ottla broker recommission`.
-    pub(super) async fn recommission(&self, node: i32) -> Result<(), Trouble> {
+    pub(super) async fn recommission(&self, node: i32) -> Result<(), OperationError> {
         self.set_assignments(node, None).await
     }
 
-    async fn set_assignments(&self, node: i32, value: Option<&str>) -> Result<(), Trouble> {
-        self.configure((BROKER, &node.to_string()), &[(ASSIGNMENTS, value)])
+    async fn set_assignments(&self, node: i32, value: Option<&str>) -> Result<(), OperationError> {
+        self.configure(BROKER, &node.to_string(), &[(ASSIGNMENTS, value)])
             .await
     }
 
     /// Sets the settings of a resource, and removes those without a value.
     pub(super) async fn configure(
         &self,
-        (resource_type, name): (i8, &str),
+        resource_type: i8,
+        name: &str,
         settings: &[(&str, Option<&str>)],
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), OperationError> {
         let configs = settings.iter().map(|&(key, value)| AlterableConfig {
             name: key.into(),
             config_operation: if value.is_some() { SET } else { DELETE },
@@ -140,18 +151,18 @@ impl Shared {
             validate_only: false,
         };
         let answer = self.ask(self.any_node(), &request, ANSWER_WITHIN).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         accepted(response.responses.first().map(|told| told.error_code))
     }
 
     /// Whether a node is registered, fenced or not.
-    pub(super) async fn is_registered(&self, node: i32) -> Result<bool, Trouble> {
+    pub(super) async fn is_registered(&self, node: i32) -> Result<bool, OperationError> {
         let request = DescribeClusterRequest {
             include_fenced_brokers: true,
             ..DescribeClusterRequest::default()
         };
         let answer = self.ask(self.any_node(), &request, DATA_WITHIN).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         accepted(Some(response.error_code))?;
         Ok(response.brokers.iter().any(|told| told.broker_id == node))
     }

@@ -206,7 +206,7 @@ impl Audit {
         {
             match (told.error_code, asked.get(&told.partition_index)) {
                 (ErrorCode::None, Some((1.., _)))
-                    if self.follows_or_is_alone(node, told.partition_index) =>
+                    if self.counts_as_check(node, told.partition_index) =>
                 {
                     self.shared.meet(met::REPLICA_CHECKED);
                 }
@@ -229,7 +229,7 @@ impl Audit {
 
     /// Only the answers of followers, or of a single node, count as checks. It proves little that a
     /// leader has its own records.
-    fn follows_or_is_alone(&self, node: BrokerId, partition: i32) -> bool {
+    fn counts_as_check(&self, node: BrokerId, partition: i32) -> bool {
         let leader = self
             .shared
             .view

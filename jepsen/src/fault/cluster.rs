@@ -280,7 +280,8 @@ impl Cluster {
             None => command.args(arguments(
                 &self.options,
                 &self.network,
-                (id, identity),
+                id,
+                identity,
                 &peers,
                 has_relay,
             )),
@@ -420,7 +421,7 @@ impl Cluster {
     }
 
     /// Injects a fault into a node's disk. `None` clears the fault.
-    pub(super) fn torment_disk(&mut self, id: i32, how: Option<Disk>) -> Result<()> {
+    pub(super) fn set_disk_fault(&mut self, id: i32, how: Option<Disk>) -> Result<()> {
         ensure!(self.options.lossy.is_some(), "this disk can't be tormented");
         let file = durable_dir(&self.options.dir, id).join("FAULTS");
         let node = self.nodes.get_mut(&id).context("no such node")?;
@@ -497,7 +498,7 @@ impl Cluster {
     pub(super) fn heal_disks(&mut self) -> Result<()> {
         if self.options.lossy.is_some() {
             for id in self.ids() {
-                self.torment_disk(id, None)?;
+                self.set_disk_fault(id, None)?;
             }
         }
         Ok(())
@@ -668,7 +669,8 @@ fn node_data(dir: &Path, id: i32) -> [PathBuf; 2] {
 fn arguments(
     options: &ClusterOptions,
     network: &Network,
-    (id, identity): (i32, i32),
+    id: i32,
+    identity: i32,
     peers: &[i32],
     has_relay: bool,
 ) -> Vec<String> {

@@ -12,11 +12,11 @@ use anyhow::{Result, anyhow, ensure};
 use ottla::clock;
 use tokio::time::sleep;
 
-use super::outcome::Trouble;
+use super::outcome::OperationError;
 use super::replicas;
 use super::scenario::met;
 use super::shared::Shared;
-use super::topic::Place;
+use super::topic::{Place, TopicShape};
 use super::worker::batch;
 use crate::history::Key;
 use crate::rng::Rng;
@@ -59,13 +59,19 @@ fn topics(count: u32) -> impl Iterator<Item = (String, i32)> {
 impl Idle {
     /// Creates the topics. Each of them may take as long as `within`.
     pub(super) async fn create(
-        (shared, rng): (Rc<Shared>, Rng),
-        (count, replication): (u32, i16),
+        shared: Rc<Shared>,
+        rng: Rng,
+        count: u32,
+        replication: i16,
         configs: &[(&str, &str)],
         within: Duration,
     ) -> Result<Self> {
         for (name, size) in topics(count) {
-            let topic = (name.as_str(), size, replication);
+            let topic = TopicShape {
+                name: name.as_str(),
+                partitions: size,
+                replication,
+            };
             shared.create_topic(topic, configs, within).await?;
         }
         Ok(Self {
@@ -148,19 +154,19 @@ impl Idle {
         Ok(())
     }
 
-    async fn find(&self, number: u32) -> Result<(String, Place), Trouble> {
+    async fn find(&self, number: u32) -> Result<(String, Place), OperationError> {
         let (name, index) = locate(number);
         let node = self.shared.any_node();
         let place = self.shared.find_partition_on(node, &name, index).await?;
         Ok((name, place))
     }
 
-    async fn write(&mut self, number: u32) -> Result<(), Trouble> {
+    async fn write(&mut self, number: u32) -> Result<(), OperationError> {
         let (name, place) = self.find(number).await?;
         let value = self.shared.next_value();
         let bytes = batch(&[value], None)?;
         let acknowledged = self.woken.entry(number).or_default();
-        let offset = self.shared.append_to(&name, &place, (bytes, -1)).await?;
+        let offset = self.shared.append_to(&name, &place, bytes, -1).await?;
         if let Some(earlier) = acknowledged.insert(offset.cast_unsigned(), value.0) {
             self.shared.problem(format!(
                 "{name}-{}: the values {earlier} and {} were acknowledged at offset {offset}",

@@ -14,10 +14,10 @@ use ottla::clock;
 use ottla::wire::error_code::ErrorCode;
 use tokio::time::sleep;
 
-use super::outcome::Trouble;
+use super::outcome::OperationError;
 use super::replicas::{self, segments};
 use super::shared::Shared;
-use super::topic::Place;
+use super::topic::{Place, TopicShape};
 use crate::rng::Rng;
 use crate::table::{self, Table};
 
@@ -55,7 +55,8 @@ struct Topic {
 
 impl Keyed {
     pub(super) fn new(
-        (shared, rng): (Rc<Shared>, Rng),
+        shared: Rc<Shared>,
+        rng: Rng,
         replication: i16,
         configs: &[(&'static str, &'static str)],
     ) -> Self {
@@ -109,13 +110,17 @@ impl Keyed {
         }
     }
 
-    async fn create(&self, name: &str) -> Result<Topic, Trouble> {
+    async fn create(&self, name: &str) -> Result<Topic, OperationError> {
         let node = self.shared.any_node();
-        let topic = (name, 1, self.replication);
+        let topic = TopicShape {
+            name,
+            partitions: 1,
+            replication: self.replication,
+        };
         match self.shared.create_on(node, topic, &self.configs).await {
             // An earlier attempt may have created the topic.
-            Ok(_) | Err(Trouble::Refused(ErrorCode::TopicAlreadyExists)) => {}
-            Err(trouble) => return Err(trouble),
+            Ok(_) | Err(OperationError::Refused(ErrorCode::TopicAlreadyExists)) => {}
+            Err(error) => return Err(error),
         }
         let (id, epoch) = self.shared.new_producer(node).await?;
         let mut table = Table::new(id, epoch, KEYS);
@@ -133,10 +138,10 @@ impl Keyed {
         let Some(topic) = self.topics.last_mut() else {
             return;
         };
-        while let Err(trouble) = topic.put(&self.shared, &mut self.rng).await {
+        while let Err(error) = topic.put(&self.shared, &mut self.rng).await {
             if clock::uptime() > until {
                 self.shared.problem(format!(
-                    "topic {} does not take its producer's next batch after the faults: {trouble}",
+                    "topic {} does not take its producer's next batch after the faults: {error}",
                     topic.name
                 ));
                 return;
@@ -172,21 +177,21 @@ impl Keyed {
 
 impl Topic {
     /// Makes one attempt to send the producer's current batch.
-    async fn put(&mut self, shared: &Shared, rng: &mut Rng) -> Result<(), Trouble> {
+    async fn put(&mut self, shared: &Shared, rng: &mut Rng) -> Result<(), OperationError> {
         let place = find(shared, &self.name).await?;
         let batch = self.table.batch(clock::wall(), rng).to_vec();
-        let offset = shared.append_to(&self.name, &place, (batch, -1)).await?;
+        let offset = shared.append_to(&self.name, &place, batch, -1).await?;
         self.table.acknowledged(offset);
         Ok(())
     }
 }
 
 /// Sends a record of another producer.
-async fn write_beside(shared: &Shared, name: &str, rng: &mut Rng) -> Result<(), Trouble> {
+async fn write_beside(shared: &Shared, name: &str, rng: &mut Rng) -> Result<(), OperationError> {
     let place = find(shared, name).await?;
     let value = shared.next_value().0.to_string();
-    let batch = table::by_another((&value, KEYS), clock::wall(), rng);
-    shared.append_to(name, &place, (batch, 1)).await?;
+    let batch = table::other_producers_batch(&value, KEYS, clock::wall(), rng);
+    shared.append_to(name, &place, batch, 1).await?;
     Ok(())
 }
 
@@ -194,7 +199,7 @@ async fn pause(rng: &mut Rng) {
     sleep(Duration::from_millis(rng.below(PAUSE_MS))).await;
 }
 
-async fn find(shared: &Shared, name: &str) -> Result<Place, Trouble> {
+async fn find(shared: &Shared, name: &str) -> Result<Place, OperationError> {
     shared.find_on(shared.any_node(), name).await
 }
 

@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use super::cluster::Cluster;
 use super::companion::Companion;
 use super::plan::{Role, Step, Who};
-use super::run::{RECOVER_WITHIN, not_whole};
+use super::run::{RECOVER_WITHIN, unrecovered_problem};
 use super::scenario::met;
 use super::shared::Shared;
 use crate::history::{Datum, Key, Verb};
@@ -198,7 +198,7 @@ impl Nemesis {
                 Ok(())
             })?,
             Step::Disk(who, fault) => self.each(*who, fault.name(), |this, id| {
-                this.cluster.borrow_mut().torment_disk(id, Some(*fault))
+                this.cluster.borrow_mut().set_disk_fault(id, Some(*fault))
             })?,
             Step::HealDisks => {
                 self.record("heal-disks", Datum::Nil);
@@ -368,7 +368,7 @@ impl Nemesis {
     async fn wait(&mut self, duration: Duration) -> Result<()> {
         let until = clock::uptime().saturating_add(duration);
         loop {
-            look_after(&self.shared, &self.cluster)?;
+            supervise_nodes(&self.shared, &self.cluster)?;
             let left = until.saturating_sub(clock::uptime());
             if left.is_zero() || self.shared.is_over() {
                 return Ok(());
@@ -435,7 +435,7 @@ impl Nemesis {
                 if self.is_whole {
                     self.tell_companion("whole");
                 } else {
-                    shared.problem(not_whole());
+                    shared.problem(unrecovered_problem());
                 }
                 Ok(())
             }
@@ -446,7 +446,7 @@ impl Nemesis {
 }
 
 /// Reports the nodes' findings as problems, and restarts the nodes that exited unexpectedly.
-pub(super) fn look_after(shared: &Shared, cluster: &RefCell<Cluster>) -> Result<()> {
+pub(super) fn supervise_nodes(shared: &Shared, cluster: &RefCell<Cluster>) -> Result<()> {
     for problem in cluster.borrow_mut().take_findings()? {
         shared.problem(problem);
     }

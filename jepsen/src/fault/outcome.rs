@@ -11,7 +11,7 @@ use crate::history::{Datum, Kind};
 
 /// Why an operation did not succeed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Trouble {
+pub(super) enum OperationError {
     /// The partition has no known leader, so nothing was sent.
     #[error("no leader is known")]
     NoLeader,
@@ -39,7 +39,7 @@ const NOTHING_WRITTEN: [ErrorCode; 12] = [
     ErrorCode::OutOfOrderSequenceNumber,
 ];
 
-impl Trouble {
+impl OperationError {
     /// The outcome of a send that failed with this error.
     pub(super) fn of_send(&self) -> Kind {
         let is_proof = match self {
@@ -67,22 +67,22 @@ mod tests {
     fn only_what_proves_that_nothing_was_written_fails() {
         let broken = || io::Error::from(io::ErrorKind::ConnectionReset);
         let proofs = [
-            Trouble::NoLeader,
-            Trouble::Call(CallError::Connect(broken())),
-            Trouble::Refused(ErrorCode::NotEnoughReplicas),
-            Trouble::Refused(ErrorCode::UnknownTopicId),
+            OperationError::NoLeader,
+            OperationError::Call(CallError::Connect(broken())),
+            OperationError::Refused(ErrorCode::NotEnoughReplicas),
+            OperationError::Refused(ErrorCode::UnknownTopicId),
         ];
         let doubts = [
-            Trouble::Call(CallError::Broken(broken())),
-            Trouble::Call(CallError::Late(Duration::ZERO)),
-            Trouble::Call(CallError::Garbled(String::new())),
-            Trouble::Refused(ErrorCode::RequestTimedOut),
-            Trouble::Refused(ErrorCode::NotEnoughReplicasAfterAppend),
-            Trouble::Refused(ErrorCode::NotLeaderOrFollower),
-            Trouble::Refused(ErrorCode::KafkaStorageError),
-            Trouble::Refused(ErrorCode::UnknownServerError),
+            OperationError::Call(CallError::Broken(broken())),
+            OperationError::Call(CallError::Late(Duration::ZERO)),
+            OperationError::Call(CallError::Garbled(String::new())),
+            OperationError::Refused(ErrorCode::RequestTimedOut),
+            OperationError::Refused(ErrorCode::NotEnoughReplicasAfterAppend),
+            OperationError::Refused(ErrorCode::NotLeaderOrFollower),
+            OperationError::Refused(ErrorCode::KafkaStorageError),
+            OperationError::Refused(ErrorCode::UnknownServerError),
         ];
-        assert!(proofs.iter().all(|trouble| trouble.of_send() == Kind::Fail));
-        assert!(doubts.iter().all(|trouble| trouble.of_send() == Kind::Info));
+        assert!(proofs.iter().all(|error| error.of_send() == Kind::Fail));
+        assert!(doubts.iter().all(|error| error.of_send() == Kind::Info));
     }
 }

@@ -49,7 +49,7 @@ pub(super) struct Page<'a> {
     pub(super) report: &'a Report,
     pub(super) history: &'a History,
     /// The steps of the nemesis.
-    pub(super) deeds: &'a [(Duration, &'static str, Datum)],
+    pub(super) nemesis_steps: &'a [(Duration, &'static str, Datum)],
     /// The partition states that the nodes reported.
     pub(super) changes: &'a [(Duration, usize, Partition)],
     pub(super) partitions: usize,
@@ -90,31 +90,31 @@ impl Page<'_> {
             ("clock", "its wall clock is wrong"),
             ("cut", "links are cut, lose packets or are slow"),
         ];
-        self.section(&mut out, ("What was done", &done), &self.faults());
+        self.section(&mut out, "What was done", &done, &self.faults());
         let nodes = (1..=self.nodes).map(|id| (format!("n{id}"), format!("node {id}")));
         let nodes: Vec<_> = nodes.collect();
         let leaders = nodes.iter().map(|(class, name)| (&**class, &**name));
         let leaders: Vec<_> = leaders.chain([("none", "nobody")]).collect();
         let title = "Who leads each partition, as the nodes tell";
-        self.section(&mut out, (title, &leaders), &self.leaders());
+        self.section(&mut out, title, &leaders, &self.leaders());
         let members = [("ok", "three"), ("info", "two"), ("fail", "one or none")];
         let title = "How many replicas are in sync, as the nodes tell";
-        self.section(&mut out, (title, &members), &self.in_sync());
+        self.section(&mut out, title, &members, &self.in_sync());
         let title = "No acknowledged send for a second or longer";
-        self.section(&mut out, (title, &[]), &self.gaps());
+        self.section(&mut out, title, &[], &self.gaps());
         let sends = [
             ("ok", "acknowledged"),
             ("info", "unclear: written or not"),
             ("fail", "not written"),
         ];
-        self.section(&mut out, ("Sends a second", &sends), &self.rates());
+        self.section(&mut out, "Sends a second", &sends, &self.rates());
         let times = [
             ("p50", "half are faster"),
             ("p99", "99 % are faster"),
             ("max", "the slowest"),
         ];
         let title = "Latency of acknowledged sends";
-        self.section(&mut out, (title, &times), &self.latencies());
+        self.section(&mut out, title, &times, &self.latencies());
         let clients = report.clients;
         let title = if clients > CLIENTS_SHOWN {
             format!("The first {CLIENTS_SHOWN} of {clients} clients, one line each")
@@ -126,7 +126,7 @@ impl Page<'_> {
             ("info", "something was unclear"),
             ("fail", "something was refused"),
         ];
-        self.section(&mut out, (&title, &worst), &self.clients());
+        self.section(&mut out, &title, &worst, &self.clients());
         let _ = write!(
             out,
             "<h2>In words</h2>\n<pre>{}</pre>\n</body></html>\n",
@@ -136,12 +136,7 @@ impl Page<'_> {
     }
 
     /// Appends a drawing with its title and its colour legend.
-    fn section(
-        &self,
-        out: &mut String,
-        (title, colours): (&str, &[(&str, &str)]),
-        drawing: &Drawing,
-    ) {
+    fn section(&self, out: &mut String, title: &str, colours: &[(&str, &str)], drawing: &Drawing) {
         let height = drawing.height + 16.0;
         let _ = write!(out, "<h2>{title}</h2>\n<p>");
         for (class, meaning) in colours {
@@ -220,7 +215,7 @@ impl Page<'_> {
     }
 
     fn faults(&self) -> Drawing {
-        let lanes = faults::lanes(self.deeds, self.nodes, self.end);
+        let lanes = faults::lanes(self.nemesis_steps, self.nodes, self.end);
         self.bars(&lanes, LANE)
     }
 

@@ -18,9 +18,9 @@ use ottla::wire::error_code::ErrorCode;
 use tokio::time::sleep;
 
 use super::client::CallError;
-use super::outcome::Trouble;
+use super::outcome::OperationError;
 use super::shared::Shared;
-use super::topic::Place;
+use super::topic::{Place, TopicShape};
 use super::worker::batch;
 use crate::rng::Rng;
 
@@ -91,10 +91,10 @@ enum Shown {
 }
 
 impl Shown {
-    fn by(trouble: &Trouble) -> Self {
-        match trouble {
-            Trouble::NoLeader | Trouble::Call(CallError::Connect(_)) => Self::NotDone,
-            Trouble::Call(_) | Trouble::Refused(_) => Self::Unclear,
+    fn by(error: &OperationError) -> Self {
+        match error {
+            OperationError::NoLeader | OperationError::Call(CallError::Connect(_)) => Self::NotDone,
+            OperationError::Call(_) | OperationError::Refused(_) => Self::Unclear,
         }
     }
 }
@@ -105,8 +105,10 @@ fn name(client: usize, number: usize) -> String {
 
 impl Passing {
     pub(super) fn new(
-        (shared, rng): (Rc<Shared>, Rng),
-        (client, habit): (usize, Habit),
+        shared: Rc<Shared>,
+        rng: Rng,
+        client: usize,
+        habit: Habit,
         replication: i16,
         configs: Vec<(&'static str, &'static str)>,
     ) -> Self {
@@ -213,7 +215,11 @@ impl Passing {
         let Some(node) = self.any_admin() else {
             return Shown::NotDone;
         };
-        let topic = (self.name.as_str(), 1, self.replication);
+        let topic = TopicShape {
+            name: self.name.as_str(),
+            partitions: 1,
+            replication: self.replication,
+        };
         match self.shared.create_on(node, topic, &self.configs).await {
             Ok(id) => {
                 self.life = Some(Life {
@@ -223,7 +229,7 @@ impl Passing {
                 });
                 Shown::Done
             }
-            Err(Trouble::Refused(ErrorCode::TopicAlreadyExists)) => {
+            Err(OperationError::Refused(ErrorCode::TopicAlreadyExists)) => {
                 let name = &self.name;
                 self.shared.problem(format!(
                     "node {node} says that topic {name} is there, and it was deleted"
@@ -231,8 +237,8 @@ impl Passing {
                 Shown::Unclear
             }
             // Too few nodes are available.
-            Err(Trouble::Refused(ErrorCode::InvalidReplicationFactor)) => Shown::NotDone,
-            Err(trouble) => Shown::by(&trouble),
+            Err(OperationError::Refused(ErrorCode::InvalidReplicationFactor)) => Shown::NotDone,
+            Err(error) => Shown::by(&error),
         }
     }
 
@@ -245,7 +251,7 @@ impl Passing {
                 self.life = None;
                 Shown::Done
             }
-            Err(Trouble::Refused(ErrorCode::UnknownTopicOrPartition)) => {
+            Err(OperationError::Refused(ErrorCode::UnknownTopicOrPartition)) => {
                 if self.life.take().is_some() {
                     let name = &self.name;
                     self.shared.problem(format!(
@@ -254,7 +260,7 @@ impl Passing {
                 }
                 Shown::Done
             }
-            Err(trouble) => Shown::by(&trouble),
+            Err(error) => Shown::by(&error),
         }
     }
 
@@ -316,7 +322,7 @@ impl Passing {
         let deleted = self.shared.delete_on(node, &name).await;
         if !matches!(
             deleted,
-            Ok(()) | Err(Trouble::Refused(ErrorCode::UnknownTopicOrPartition))
+            Ok(()) | Err(OperationError::Refused(ErrorCode::UnknownTopicOrPartition))
         ) {
             self.given_up.push_back((now + FORGOTTEN_AFTER, name));
         }
@@ -339,7 +345,7 @@ impl Passing {
         let Ok(bytes) = batch(&[value], None) else {
             return Shown::NotDone;
         };
-        let sent = self.shared.append_to(&self.name, &place, (bytes, -1)).await;
+        let sent = self.shared.append_to(&self.name, &place, bytes, -1).await;
         if let Some(life) = &mut self.life {
             life.sent.insert(value.0);
             if let Ok(offset) = sent {
@@ -369,7 +375,7 @@ impl Passing {
         match self.shared.trim(&self.name, &place, before).await {
             // The request names the topic instead of giving its id, so a late request could reach
             // the next topic of this name.
-            Err(trouble @ Trouble::Call(_)) => Shown::by(&trouble),
+            Err(error @ OperationError::Call(_)) => Shown::by(&error),
             Ok(()) | Err(_) => Shown::Done,
         }
     }
@@ -412,7 +418,7 @@ impl Passing {
             let found = self.shared.find_on(node, &self.name).await;
             if !matches!(
                 found,
-                Err(Trouble::Refused(ErrorCode::UnknownTopicOrPartition))
+                Err(OperationError::Refused(ErrorCode::UnknownTopicOrPartition))
             ) {
                 return false;
             }

@@ -1,6 +1,6 @@
 //! The steps that the nemesis applies to a cluster.
 //!
-//! - Pure: a seed and the terms give the same steps.
+//! - Pure: a seed and the run's shape give the same steps.
 //! - Steps refer to nodes by their place in an order. The nodes with a role, such as the leader of
 //!   a partition, come first. The nemesis looks up these nodes when it runs the step.
 //! - After each scenario all faults are healed, and the cluster gets a pause that is sometimes too
@@ -242,7 +242,7 @@ pub(super) enum Step {
 
 /// The parameters of the run for which steps are drawn.
 #[derive(Clone, Debug)]
-pub(super) struct Terms {
+pub(super) struct RunShape {
     pub(super) total: Duration,
     pub(super) nodes: usize,
     pub(super) keys: u64,
@@ -253,7 +253,7 @@ pub(super) struct Terms {
 /// The steps of one scenario while they are drawn.
 #[derive(Debug)]
 pub(super) struct Draft<'a> {
-    pub(super) terms: &'a Terms,
+    pub(super) shape: &'a RunShape,
     pub(super) rng: &'a mut Rng,
     steps: Vec<Step>,
 }
@@ -272,12 +272,12 @@ impl Draft<'_> {
 
     /// Waits for a random time between `from` and `to` percent of a session.
     pub(super) fn wait_sessions(&mut self, from: u64, to: u64) -> &mut Self {
-        let session = u64::try_from(self.terms.session.as_millis()).unwrap_or(u64::MAX);
+        let session = u64::try_from(self.shape.session.as_millis()).unwrap_or(u64::MAX);
         self.wait(session * from / 100, session * to / 100)
     }
 
     pub(super) fn key(&mut self) -> u64 {
-        self.rng.below(self.terms.keys)
+        self.rng.below(self.shape.keys)
     }
 
     /// Cuts in one direction, the other, or both.
@@ -308,11 +308,11 @@ impl Draft<'_> {
 
 /// Draws scenarios until the run's time is filled. The last one may be cut short. They are drawn in
 /// rounds, and each scenario occurs in a round as often as its weight says.
-pub(super) fn draw(terms: &Terms, scenarios: &[&Scenario], rng: &mut Rng) -> Vec<Step> {
+pub(super) fn draw(shape: &RunShape, scenarios: &[&Scenario], rng: &mut Rng) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut spent = Duration::ZERO;
     let mut left: Vec<&Scenario> = Vec::new();
-    while spent < terms.total && !scenarios.is_empty() {
+    while spent < shape.total && !scenarios.is_empty() {
         if left.is_empty() {
             let weighted = scenarios.iter();
             left = weighted
@@ -321,7 +321,7 @@ pub(super) fn draw(terms: &Terms, scenarios: &[&Scenario], rng: &mut Rng) -> Vec
         }
         let next = left.swap_remove(rng.index(left.len()));
         let mut draft = Draft {
-            terms,
+            shape,
             rng,
             steps: vec![Step::Begin(next.name)],
         };
@@ -347,8 +347,8 @@ pub(super) fn mix(faults: &[Fault], nodes: usize) -> Vec<&'static Scenario> {
 mod tests {
     use super::*;
 
-    fn terms(nodes: usize) -> Terms {
-        Terms {
+    fn shape(nodes: usize) -> RunShape {
+        RunShape {
             total: Duration::from_mins(1),
             nodes,
             keys: 8,
@@ -358,7 +358,7 @@ mod tests {
 
     fn drawn(faults: &[Fault], nodes: usize, seed: u64) -> Vec<Step> {
         let scenarios = mix(faults, nodes);
-        draw(&terms(nodes), &scenarios, &mut Rng::new(seed))
+        draw(&shape(nodes), &scenarios, &mut Rng::new(seed))
     }
 
     #[test]
@@ -393,7 +393,7 @@ mod tests {
     #[test]
     fn every_scenario_ends_mended() {
         for scenario in scenario::ALL {
-            let steps = draw(&terms(5), &[scenario], &mut Rng::new(1));
+            let steps = draw(&shape(5), &[scenario], &mut Rng::new(1));
             assert_eq!(steps.first(), Some(&Step::Begin(scenario.name)));
             assert!(matches!(steps[steps.len() - 2], Step::Mend));
         }

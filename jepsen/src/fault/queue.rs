@@ -18,9 +18,9 @@ use tokio::time::sleep;
 
 pub(super) use member::Member;
 
-use super::outcome::Trouble;
+use super::outcome::OperationError;
 use super::shared::Shared;
-use super::topic::{DATA_WITHIN, accepted};
+use super::topic::{DATA_WITHIN, TopicShape, accepted};
 use crate::history::Value;
 use crate::queue::LOCK;
 
@@ -49,9 +49,12 @@ pub(super) async fn prepare(
     within: Duration,
 ) -> Result<()> {
     let configs = [configs, &[("errors.deadletterqueue.group.enable", "true")]].concat();
-    shared
-        .create_topic((DEAD_LETTER_TOPIC, 1, copies), &configs, within)
-        .await?;
+    let topic = TopicShape {
+        name: DEAD_LETTER_TOPIC,
+        partitions: 1,
+        replication: copies,
+    };
+    shared.create_topic(topic, &configs, within).await?;
     let lock = LOCK.as_millis().to_string();
     let settings = [
         ("share.auto.offset.reset", Some("earliest")),
@@ -60,7 +63,7 @@ pub(super) async fn prepare(
         ("errors.deadletterqueue.copy.record.enable", Some("true")),
     ];
     let configure = async || {
-        shared.configure((GROUP_RESOURCE, GROUP), &settings).await?;
+        shared.configure(GROUP_RESOURCE, GROUP, &settings).await?;
         // The topic of the coordinators must exist before the first fault.
         coordinator(shared).await?;
         Ok(())
@@ -112,7 +115,7 @@ async fn retry<T>(within: Duration, attempt: impl AsyncFn() -> Result<T>) -> Res
     }
 }
 
-async fn coordinator(shared: &Shared) -> Result<i32, Trouble> {
+async fn coordinator(shared: &Shared) -> Result<i32, OperationError> {
     let request = FindCoordinatorRequest {
         coordinator_keys: vec![GROUP.into()],
         ..FindCoordinatorRequest::default()
@@ -120,7 +123,11 @@ async fn coordinator(shared: &Shared) -> Result<i32, Trouble> {
     let answer = shared
         .ask(shared.any_node(), &request, COORDINATOR_WITHIN)
         .await?;
-    let found = answer.decode().map_err(Trouble::Call)?.coordinators.pop();
+    let found = answer
+        .decode()
+        .map_err(OperationError::Call)?
+        .coordinators
+        .pop();
     accepted(found.as_ref().map(|found| found.error_code))?;
     Ok(found.map_or(-1, |found| found.node_id))
 }

@@ -29,7 +29,7 @@ pub(super) struct Recorder {
     failed: Option<io::Error>,
     edn: PathBuf,
     /// The steps of the nemesis, with their times since the start of the history.
-    deeds: Vec<(Duration, &'static str, Datum)>,
+    nemesis_steps: Vec<(Duration, &'static str, Datum)>,
 }
 
 impl Recorder {
@@ -48,7 +48,7 @@ impl Recorder {
             open: BTreeMap::new(),
             failed: None,
             edn,
-            deeds: Vec::new(),
+            nemesis_steps: Vec::new(),
         };
         recorder.nemesis(BEGIN, Datum::Nil);
         Ok(recorder)
@@ -65,8 +65,8 @@ impl Recorder {
     }
 
     /// The steps of the nemesis, with their times since the start of the history.
-    pub(super) fn deeds(&self) -> &[(Duration, &'static str, Datum)] {
-        &self.deeds
+    pub(super) fn nemesis_steps(&self) -> &[(Duration, &'static str, Datum)] {
+        &self.nemesis_steps
     }
 
     /// Records a client's event.
@@ -81,7 +81,7 @@ impl Recorder {
     /// Records what the nemesis does.
     pub(super) fn nemesis(&mut self, name: &'static str, what: Datum) {
         let since = clock::uptime().saturating_sub(self.started);
-        self.deeds.push((since, name, what.clone()));
+        self.nemesis_steps.push((since, name, what.clone()));
         let action = Action::Other(Name::literal(name), what);
         let process = Process::Other(Name::literal("nemesis"));
         self.push(process, Kind::Info, action, Vec::new());

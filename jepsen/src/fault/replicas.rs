@@ -35,11 +35,11 @@ pub(super) fn differences(
         for (node, dirs) in data {
             if let Some(dir) = find(dirs, &format!("{topic}-{}", key.0)) {
                 let log = read(&dir).with_context(|| format!("read {}", dir.display()))?;
-                logs.push((*node, log));
+                logs.push(Replica { node: *node, log });
             }
         }
         if logs.len() < replication {
-            let nodes: Vec<_> = logs.iter().map(|(node, _)| *node).collect();
+            let nodes: Vec<_> = logs.iter().map(|replica| replica.node).collect();
             found.push(format!(
                 "partition {}: only the nodes {nodes:?} have a log",
                 key.0
@@ -90,23 +90,29 @@ fn read(dir: &Path) -> Result<Vec<Batch>> {
     Ok(log)
 }
 
-type Replica = (i32, Vec<Batch>);
+struct Replica {
+    node: i32,
+    log: Vec<Batch>,
+}
 
 /// Describes the first difference between two replicas. It starts at the later of their first
 /// offsets, because retention may have deleted different amounts.
-fn difference((one, log): &Replica, (other, other_log): &Replica) -> Option<String> {
+fn difference(one: &Replica, other: &Replica) -> Option<String> {
     let first = |log: &[Batch]| log.first().map_or(0, |batch| batch.first);
-    let start = first(log).max(first(other_log));
+    let start = first(&one.log).max(first(&other.log));
     let from = |log: &[Batch]| log.partition_point(|batch| batch.first < start);
-    let mut here = log.iter().skip(from(log));
-    let mut there = other_log.iter().skip(from(other_log));
+    let mut here = one.log.iter().skip(from(&one.log));
+    let mut there = other.log.iter().skip(from(&other.log));
     loop {
         return match (here.next(), there.next()) {
             (None, None) => None,
             (a, b) if a == b => continue,
             (a, b) => {
                 let (a, b) = (show(a), show(b));
-                Some(format!("node {one} has {a} where node {other} has {b}"))
+                Some(format!(
+                    "node {} has {a} where node {} has {b}",
+                    one.node, other.node
+                ))
             }
         };
     }
@@ -133,7 +139,10 @@ mod tests {
             epoch: *epoch,
             crc: 7,
         };
-        (node, batches.iter().map(batch).collect())
+        Replica {
+            node,
+            log: batches.iter().map(batch).collect(),
+        }
     }
 
     #[test]

@@ -21,17 +21,18 @@ use super::cluster::{Cluster, ClusterOptions, make_dir};
 use super::companion::{Companion, Findings};
 use super::idle::Idle;
 use super::keyed::Keyed;
-use super::nemesis::{Nemesis, look_after, stop};
+use super::nemesis::{Nemesis, stop, supervise_nodes};
 use super::network::NetworkKind;
 use super::page::{self, Page};
 use super::passing::{Habit, Passing};
-use super::plan::{self, Fault, Terms};
+use super::plan::{self, Fault, RunShape};
 use super::recorder::Recorder;
 use super::replicas;
 use super::report::{Report, Result as Outcome};
 use super::scenario::met;
 use super::setup::Setup;
 use super::shared::{Shared, TOPIC};
+use super::topic::TopicShape;
 use super::worker::Worker;
 use super::workload::{Client, Workload, finish_queue, finish_transactions};
 use crate::history::{self, Attempt, History, MicroOp};
@@ -185,28 +186,45 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
         ),
     ];
     let create = async {
-        let topic = (TOPIC, i32::try_from(options.partitions)?, copies);
+        let topic = TopicShape {
+            name: TOPIC,
+            partitions: i32::try_from(options.partitions)?,
+            replication: copies,
+        };
         shared.create_topic(topic, &configs, START_WITHIN).await?;
         if options.workload == Workload::Queue {
             super::queue::prepare(&shared, copies, &configs, START_WITHIN).await?;
         }
         // With a generator of its own, a seed draws the same faults with and without idle partitions.
-        let client = (Rc::clone(&shared), Rng::new(!options.seed));
-        let size = (options.idle_partitions, copies);
-        Idle::create(client, size, &configs, START_WITHIN).await
+        let idle_rng = Rng::new(!options.seed);
+        Idle::create(
+            Rc::clone(&shared),
+            idle_rng,
+            options.idle_partitions,
+            copies,
+            &configs,
+            START_WITHIN,
+        )
+        .await
     };
     let idle = tokio::select! {
         created = create => {
             created.with_context(|| format!("node-N.log in {} may tell", options.out.display()))?
         }
-        ended = a_node_ends(&mut cluster) => bail!("{}", ended?),
+        ended = await_node_exit(&mut cluster) => bail!("{}", ended?),
     };
-    let keyed = Keyed::new((Rc::clone(&shared), rng.fork()), copies, &configs);
+    let keyed = Keyed::new(Rc::clone(&shared), rng.fork(), copies, &configs);
     let habits = HABITS.iter();
     let habits = habits.flat_map(|(habit, count)| std::iter::repeat_n(*habit, *count));
-    let passing = (1..).zip(habits).map(|client| {
-        let clients = (Rc::clone(&shared), rng.fork());
-        Passing::new(clients, client, copies, configs.to_vec())
+    let passing = (1..).zip(habits).map(|(number, habit)| {
+        Passing::new(
+            Rc::clone(&shared),
+            rng.fork(),
+            number,
+            habit,
+            copies,
+            configs.to_vec(),
+        )
     });
     let mut beside = Beside {
         keyed,
@@ -275,7 +293,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
         Some(companion) => companion.finish().await?,
         None => Findings::default(),
     };
-    look_after(&shared, &cluster)?;
+    supervise_nodes(&shared, &cluster)?;
     let mut met = cluster.borrow().met();
     let is_whole = match recovered {
         Some(_) => shared.become_whole(replication, RECOVER_WITHIN).await,
@@ -288,11 +306,11 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
         }
         compare_replicas(&shared, &cluster, replication, &beside).await?;
     } else if shared.problems.borrow().is_empty() {
-        shared.problem(not_whole());
+        shared.problem(unrecovered_problem());
     }
 
     followers.shutdown().await;
-    look_after(&shared, &cluster)?;
+    supervise_nodes(&shared, &cluster)?;
     let is_audited = audit.finish();
     let edn = shared.recorder.borrow_mut().finish();
     let edn = edn.context("write the history")?;
@@ -304,7 +322,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     met.extend(w3::events(&history));
     met.extend(queue::events(&history));
     met.insert(met::LEADER_CHANGE, view.leader_changes);
-    met.insert(met::UNCLEAR_AND_WRITTEN, unclear_and_written(&history));
+    met.insert(met::UNCLEAR_AND_WRITTEN, count_unclear_writes(&history));
     let is_met = |event: &&str| met.get(event).is_some_and(|count| *count > 0);
     let must_meet = setup.must_meet.iter().copied();
     let mut not_covered: Vec<_> = must_meet.filter(|event| !is_met(event)).collect();
@@ -346,7 +364,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     let page = Page {
         report: &report,
         history: &history,
-        deeds: recorder.deeds(),
+        nemesis_steps: recorder.nemesis_steps(),
         changes: &changes.collect::<Vec<_>>(),
         nodes: shared.addresses.len(),
         partitions: shared.keys.len(),
@@ -376,13 +394,13 @@ pub(super) fn patience(shared: &Shared) -> Duration {
 }
 
 /// The problem to report for a cluster that does not recover.
-pub(super) fn not_whole() -> String {
+pub(super) fn unrecovered_problem() -> String {
     let within = RECOVER_WITHIN.as_secs();
     format!("the cluster was not whole {within} s after the last fault")
 }
 
 /// Waits until a node exits by itself, and returns a message with its error.
-async fn a_node_ends(cluster: &mut Cluster) -> Result<String> {
+async fn await_node_exit(cluster: &mut Cluster) -> Result<String> {
     loop {
         if let Some(last_words) = cluster.last_words()? {
             return Ok(last_words);
@@ -392,7 +410,7 @@ async fn a_node_ends(cluster: &mut Cluster) -> Result<String> {
 }
 
 /// How many values were read whose sends had no clear outcome.
-fn unclear_and_written(history: &History) -> u64 {
+fn count_unclear_writes(history: &History) -> u64 {
     let attempts = history.attempts().iter();
     let polled = attempts.clone().flat_map(Attempt::polled);
     let read: HashSet<_> = polled
@@ -430,7 +448,7 @@ async fn check_quiet(shared: &Shared, cluster: &RefCell<Cluster>) -> Result<()> 
     while clock::uptime() < until {
         let before = calls();
         sleep(QUIET_FOR).await;
-        look_after(shared, cluster)?;
+        supervise_nodes(shared, cluster)?;
         if calls() == before {
             return Ok(());
         }
@@ -540,7 +558,7 @@ async fn work(
     companion: Option<Rc<Companion>>,
     rng: &mut Rng,
 ) -> Result<(BTreeMap<&'static str, u64>, Vec<Client>)> {
-    let terms = Terms {
+    let shape = RunShape {
         total: Duration::from_secs(options.seconds),
         nodes: options.nodes,
         keys: u64::from(options.partitions),
@@ -560,7 +578,7 @@ async fn work(
         homes: Vec::new(),
         log_ends: BTreeMap::new(),
     };
-    let nemesis = nemesis.run(plan::draw(&terms, &setup.scenarios, rng));
+    let nemesis = nemesis.run(plan::draw(&shape, &setup.scenarios, rng));
     let pace = Rc::new(Pace::new(Rc::clone(shared), options.rate));
     let mut workers = JoinSet::new();
     for number in 0..options.workers {

@@ -473,7 +473,7 @@ fn kill(draft: &mut Draft<'_>) {
 fn all_down(draft: &mut Draft<'_>) {
     draft.step(Step::Order([Role::Any, Role::Any]));
     draft.step(Step::AwaitProduce(0)).step(Step::Kill(Who::All));
-    for place in 0..draft.terms.nodes {
+    for place in 0..draft.shape.nodes {
         draft.wait(0, 700).step(Step::Start(Who::At(place)));
     }
     draft.wait(500, 2000);
@@ -560,8 +560,8 @@ fn bridge(draft: &mut Draft<'_>) {
     draft.step(Step::Order([Role::Any, role]));
     // The first node stays connected to all. The others are assigned alternately to two groups that
     // are cut off from each other.
-    for one in 1..draft.terms.nodes {
-        for other in (one + 1..draft.terms.nodes).step_by(2) {
+    for one in 1..draft.shape.nodes {
+        for other in (one + 1..draft.shape.nodes).step_by(2) {
             let (one, other) = (Who::At(one), Who::At(other));
             draft.step(Step::Cut(one, other, Traffic::Everything));
             draft.step(Step::Cut(other, one, Traffic::Everything));
@@ -804,7 +804,7 @@ fn power_loss(draft: &mut Draft<'_>) {
     draft
         .step(Step::AwaitProduce(0))
         .step(Step::PowerCut(Who::All));
-    for place in 0..draft.terms.nodes {
+    for place in 0..draft.shape.nodes {
         draft.wait(0, 700).step(Step::Start(Who::At(place)));
     }
     draft.wait(500, 3000);
@@ -834,7 +834,7 @@ fn failing_disk(draft: &mut Draft<'_>) {
 
 fn rolling_restart(draft: &mut Draft<'_>) {
     draft.step(Step::Order([Role::Any, Role::Any]));
-    for place in 0..draft.terms.nodes {
+    for place in 0..draft.shape.nodes {
         let node = Who::At(place);
         let step = if draft.rng.chance(20) {
             Step::Kill(node)
@@ -858,15 +858,15 @@ fn rolling_upgrade(draft: &mut Draft<'_>) {
     for build in [Build::Older, Build::Current] {
         let role = important(draft);
         draft.step(Step::Order([role, Role::Any]));
-        let kill_after = draft.rng.index(draft.terms.nodes - 1);
-        for place in 0..draft.terms.nodes {
+        let kill_after = draft.rng.index(draft.shape.nodes - 1);
+        for place in 0..draft.shape.nodes {
             let node = Who::At(place);
             draft
                 .step(Step::Stop(node))
                 .step(Step::Install(node, build));
             draft.step(Step::Start(node)).step(Step::AwaitWhole);
             if place == kill_after {
-                let dies = Who::At(draft.rng.index(draft.terms.nodes));
+                let dies = Who::At(draft.rng.index(draft.shape.nodes));
                 draft.step(Step::Kill(dies)).wait(0, 1000);
                 draft.step(Step::Start(dies)).step(Step::AwaitWhole);
             }

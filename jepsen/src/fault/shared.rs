@@ -21,9 +21,10 @@ use tokio::time::{sleep, timeout};
 use super::client::{CallError, Connection};
 use super::leaders::Leaders;
 use super::link::login_delay;
-use super::outcome::Trouble;
+use super::outcome::OperationError;
 use super::recorder::Recorder;
 use super::scenario::met;
+use super::topic::TopicShape;
 use super::view::View;
 use crate::history::{Datum, Key, Offset, Value, Verb};
 
@@ -71,8 +72,8 @@ pub(super) struct Shared {
     pub(super) problems: RefCell<Vec<String>>,
     /// The number of polls that a node answered with `OFFSET_OUT_OF_RANGE`.
     pub(super) out_of_range: RefCell<u64>,
-    values: Cell<i64>,
-    turn: Cell<usize>,
+    last_value: Cell<i64>,
+    rotation: Cell<usize>,
     pub(super) leaders: RefCell<Leaders>,
     /// The nodes to which clients currently send no topic changes.
     pub(super) avoided: RefCell<Vec<i32>>,
@@ -82,7 +83,7 @@ pub(super) struct Shared {
     pub(super) leader_epochs: RefCell<BTreeMap<(Uuid, i32), i32>>,
     /// Each node's latest report, with its time, of whether all replicas of all topics are in sync
     /// and the quorum has its voters.
-    whole: RefCell<BTreeMap<SocketAddr, (Duration, bool)>>,
+    wholeness_reports: RefCell<BTreeMap<SocketAddr, (Duration, bool)>>,
     ends: RefCell<BTreeMap<Key, u64>>,
 }
 
@@ -109,13 +110,13 @@ impl Shared {
             until: Cell::default(),
             problems: RefCell::default(),
             out_of_range: RefCell::default(),
-            values: Cell::default(),
-            turn: Cell::default(),
+            last_value: Cell::default(),
+            rotation: Cell::default(),
             leaders: RefCell::default(),
             avoided: RefCell::default(),
             are_avoided_asked: Cell::default(),
             leader_epochs: RefCell::default(),
-            whole: RefCell::default(),
+            wholeness_reports: RefCell::default(),
             ends: RefCell::default(),
             keys,
         }
@@ -124,8 +125,8 @@ impl Shared {
     /// Returns a value that is unique across all keys, so a value that turns up in the wrong key's
     /// log is detected as a phantom.
     pub(super) fn next_value(&self) -> Value {
-        self.values.update(|value| value + 1);
-        Value(self.values.get())
+        self.last_value.update(|value| value + 1);
+        Value(self.last_value.get())
     }
 
     /// Whether clients and faults should stop. They stop at the first problem, because its traces
@@ -147,7 +148,7 @@ impl Shared {
     }
 
     /// Records that a send or poll request is in flight to a node.
-    pub(super) fn began_at(&self, node: i32, (verb, key): (Verb, Key)) {
+    pub(super) fn began_at(&self, node: i32, verb: Verb, key: Key) {
         let mut under_way = self.under_way.borrow_mut();
         *under_way.entry((node, verb)).or_default() += 1;
         if verb == Verb::Send {
@@ -157,7 +158,7 @@ impl Shared {
     }
 
     /// Records that such a request was answered or abandoned.
-    pub(super) fn ended_at(&self, node: i32, (verb, key): (Verb, Key)) {
+    pub(super) fn ended_at(&self, node: i32, verb: Verb, key: Key) {
         if verb == Verb::Send {
             self.sending
                 .borrow_mut()
@@ -205,10 +206,10 @@ impl Shared {
 
     /// Returns the cluster's nodes in round-robin order.
     pub(super) fn any_node(&self) -> i32 {
-        let turn = self.turn.replace(self.turn.get().wrapping_add(1));
+        let rotation = self.rotation.replace(self.rotation.get().wrapping_add(1));
         let members = self.members.borrow();
         members
-            .get(turn % members.len().max(1))
+            .get(rotation % members.len().max(1))
             .copied()
             .unwrap_or(0)
     }
@@ -228,7 +229,7 @@ impl Shared {
     /// Creates a topic, retrying until a node succeeds or `within` has passed.
     pub(super) async fn create_topic(
         &self,
-        topic: (&str, i32, i16),
+        topic: TopicShape<'_>,
         configs: &[(&str, &str)],
         within: Duration,
     ) -> Result<()> {
@@ -237,8 +238,10 @@ impl Shared {
         while clock::uptime() < deadline {
             let node = self.any_node();
             match self.create_on(node, topic, configs).await {
-                Ok(_) | Err(Trouble::Refused(ErrorCode::TopicAlreadyExists)) => return Ok(()),
-                Err(trouble) => last = Some((node, trouble)),
+                Ok(_) | Err(OperationError::Refused(ErrorCode::TopicAlreadyExists)) => {
+                    return Ok(());
+                }
+                Err(error) => last = Some((node, error)),
             }
             sleep(REFRESH_EVERY).await;
         }
@@ -253,12 +256,12 @@ impl Shared {
         within: Duration,
     ) -> Option<Duration> {
         // A report from before the last fault may come from a process that no longer exists.
-        self.whole.take();
+        self.wholeness_reports.take();
         let began = clock::uptime();
         let mut since = None;
         loop {
             let now = clock::uptime();
-            if self.view.borrow().is_whole(replication) && self.do_all_say_whole(now) {
+            if self.view.borrow().is_whole(replication) && self.is_whole_on_every_node(now) {
                 let since = *since.get_or_insert(now);
                 if now.saturating_sub(since) >= WHOLE_FOR {
                     return Some(since.saturating_sub(began));
@@ -305,14 +308,14 @@ impl Shared {
 
     /// Whether every node has recently reported that no topic lacks a replica. Only then is a power
     /// cut safe. If a replica is still missing anywhere, a power cut may lose acknowledged records.
-    fn do_all_say_whole(&self, now: Duration) -> bool {
-        let whole = self.whole.borrow();
+    fn is_whole_on_every_node(&self, now: Duration) -> bool {
+        let wholeness_reports = self.wholeness_reports.borrow();
         let is_news = |at: Duration| now.saturating_sub(at) < NEWS_FOR;
         self.members.borrow().iter().all(|id| {
             let said = self
                 .addresses
                 .get(id)
-                .and_then(|address| whole.get(address));
+                .and_then(|address| wholeness_reports.get(address));
             said.is_some_and(|(at, is_whole)| *is_whole && is_news(*at))
         })
     }
@@ -357,7 +360,7 @@ impl Shared {
         // between would destroy the quorum.
         let has_voters =
             quorum.is_some_and(|told| told.current_voters.len() >= self.addresses.len().min(3));
-        self.whole
+        self.wholeness_reports
             .borrow_mut()
             .insert(address, (now, are_whole && has_voters));
         if let Some(told) = quorum {

@@ -136,20 +136,23 @@ impl Sweep {
             "wrong clocks need libfaketime (Debian: libfaketime)"
         );
         make_dir(&self.out)?;
-        print_row([
+        print_row(
             "role",
             "fault",
             "records",
             "stall",
             "result",
             "problems that name the node",
-        ]);
+        );
         let (next, passed) = (AtomicUsize::new(0), AtomicUsize::new(0));
         thread::scope(|scope| {
             for _ in 0..self.jobs.get().min(cells.len()) {
                 scope.spawn(|| {
-                    while let Some(cell) = cells.get(next.fetch_add(1, Ordering::Relaxed)) {
-                        passed.fetch_add(self.run_cell(&programs, *cell).into(), Ordering::Relaxed);
+                    while let Some(&(role, fault, defect)) =
+                        cells.get(next.fetch_add(1, Ordering::Relaxed))
+                    {
+                        let has_passed = self.run_cell(&programs, role, fault, defect);
+                        passed.fetch_add(has_passed.into(), Ordering::Relaxed);
                     }
                 });
             }
@@ -194,7 +197,7 @@ impl Sweep {
         })
     }
 
-    fn run_cell(&self, programs: &Programs, (role, fault, defect): (Role, &str, Defect)) -> bool {
+    fn run_cell(&self, programs: &Programs, role: Role, fault: &str, defect: Defect) -> bool {
         let value = role.to_possible_value().unwrap_or_default();
         let dir = self.out.join(format!("{}-{fault}", value.get_name()));
         let row = cell::run(programs, role, defect, &dir).unwrap_or_else(|error| cell::Row {
@@ -203,19 +206,19 @@ impl Sweep {
         });
         let has_passed = row.failures.is_empty();
         let codes = Vec::from_iter(row.codes).join(", ");
-        print_row([
+        print_row(
             value.get_name(),
             fault,
             &row.acknowledged.to_string(),
             &format!("{:.1} s", row.stall.as_secs_f64()),
             if has_passed { "ok" } else { "FAILED" },
             &[vec![codes], row.failures].concat().join("\n    "),
-        ]);
+        );
         has_passed
     }
 }
 
-fn print_row([role, fault, records, stall, result, rest]: [&str; 6]) {
+fn print_row(role: &str, fault: &str, records: &str, stall: &str, result: &str, rest: &str) {
     // If stdout is closed, writing the sweep's last line reports the error.
     let _ = writeln!(
         io::stdout(),

@@ -24,7 +24,7 @@ use ottla::wire::records::Records;
 use ottla_storage::{ProducerEpoch, ProducerId};
 
 use super::client::{Answer, CallError, Connection};
-use super::outcome::Trouble;
+use super::outcome::OperationError;
 use super::shared::Shared;
 use super::worker::read_records;
 
@@ -45,11 +45,21 @@ pub(super) struct Place {
     pub(super) epoch: i32,
 }
 
+/// A topic to create.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TopicShape<'a> {
+    pub(super) name: &'a str,
+    pub(super) partitions: i32,
+    pub(super) replication: i16,
+}
+
 /// Builds a produce request with batches for one partition.
 pub(super) fn produce_request(
-    (topic, id): (&str, Uuid),
+    topic: &str,
+    id: Uuid,
     partition: i32,
-    (batches, acks): (Vec<u8>, i16),
+    batches: Vec<u8>,
+    acks: i16,
     held: Duration,
 ) -> ProduceRequest<'_> {
     ProduceRequest {
@@ -77,30 +87,30 @@ impl Shared {
         node: i32,
         request: &R,
         within: Duration,
-    ) -> Result<Answer<R>, Trouble> {
-        let address = self.addresses.get(&node).ok_or(Trouble::NoLeader)?;
+    ) -> Result<Answer<R>, OperationError> {
+        let address = self.addresses.get(&node).ok_or(OperationError::NoLeader)?;
         let connection = Connection::open(*address, within).await;
-        let mut connection = connection.map_err(Trouble::Call)?;
+        let mut connection = connection.map_err(OperationError::Call)?;
         let answer = connection.call(request, within).await;
-        answer.map_err(Trouble::Call)
+        answer.map_err(OperationError::Call)
     }
 
     /// Asks a node to create a topic, and returns the topic's id.
     pub(super) async fn create_on(
         &self,
         node: i32,
-        (name, partitions, replication): (&str, i32, i16),
+        topic: TopicShape<'_>,
         configs: &[(&str, &str)],
-    ) -> Result<Uuid, Trouble> {
+    ) -> Result<Uuid, OperationError> {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
             name: (*name).to_owned().into(),
             value: Some((*value).to_owned().into()),
         };
         let request = CreateTopicsRequest {
             topics: vec![CreatableTopic {
-                name: name.to_owned().into(),
-                num_partitions: partitions,
-                replication_factor: replication,
+                name: topic.name.to_owned().into(),
+                num_partitions: topic.partitions,
+                replication_factor: topic.replication,
                 configs: configs.iter().map(config).collect(),
                 ..CreatableTopic::default()
             }],
@@ -108,31 +118,31 @@ impl Shared {
             validate_only: false,
         };
         let answer = self.ask(node, &request, ANSWER_WITHIN).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
-        let topic = response.topics.first();
-        accepted(topic.map(|topic| topic.error_code))?;
-        Ok(topic.map_or(Uuid::nil(), |topic| topic.topic_id))
+        let response = answer.decode().map_err(OperationError::Call)?;
+        let created = response.topics.first();
+        accepted(created.map(|created| created.error_code))?;
+        Ok(created.map_or(Uuid::nil(), |created| created.topic_id))
     }
 
     /// Makes an idempotent producer.
     pub(super) async fn new_producer(
         &self,
         node: i32,
-    ) -> Result<(ProducerId, ProducerEpoch), Trouble> {
+    ) -> Result<(ProducerId, ProducerEpoch), OperationError> {
         let request = InitProducerIdRequest {
             transactional_id: None,
             ..InitProducerIdRequest::default()
         };
         let answer = self.ask(node, &request, DATA_WITHIN).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         accepted(Some(response.error_code))?;
         let id = ProducerId::from_wire(response.producer_id);
         let id = id.zip(ProducerEpoch::from_wire(response.producer_epoch));
-        id.ok_or_else(|| Trouble::Call(CallError::Garbled("no producer id".to_owned())))
+        id.ok_or_else(|| OperationError::Call(CallError::Garbled("no producer id".to_owned())))
     }
 
     /// Asks a node to delete a topic.
-    pub(super) async fn delete_on(&self, node: i32, name: &str) -> Result<(), Trouble> {
+    pub(super) async fn delete_on(&self, node: i32, name: &str) -> Result<(), OperationError> {
         let request = DeleteTopicsRequest {
             topics: vec![DeleteTopicState {
                 name: Some(name.to_owned().into()),
@@ -142,7 +152,7 @@ impl Shared {
             timeout_ms: millis(ADMIN_WITHIN),
         };
         let answer = self.ask(node, &request, ANSWER_WITHIN).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         accepted(response.responses.first().map(|topic| topic.error_code))
     }
 
@@ -151,7 +161,7 @@ impl Shared {
         &self,
         node: i32,
         name: &str,
-    ) -> Result<Answer<MetadataRequest<'static>>, Trouble> {
+    ) -> Result<Answer<MetadataRequest<'static>>, OperationError> {
         let request = MetadataRequest {
             topics: Some(vec![MetadataRequestTopic {
                 name: Some(name.to_owned().into()),
@@ -164,7 +174,7 @@ impl Shared {
     }
 
     /// Finds the leader of a topic's first partition, according to `node`.
-    pub(super) async fn find_on(&self, node: i32, name: &str) -> Result<Place, Trouble> {
+    pub(super) async fn find_on(&self, node: i32, name: &str) -> Result<Place, OperationError> {
         self.find_partition_on(node, name, 0).await
     }
 
@@ -175,9 +185,9 @@ impl Shared {
         node: i32,
         name: &str,
         index: i32,
-    ) -> Result<Place, Trouble> {
+    ) -> Result<Place, OperationError> {
         let answer = self.describe_on(node, name).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         let topic = response.topics.first();
         accepted(topic.map(|topic| topic.error_code))?;
         let partition = topic.and_then(|topic| {
@@ -187,12 +197,12 @@ impl Shared {
                 all.find(|told| told.partition_index == index)?,
             ))
         });
-        let (id, partition) = partition.ok_or(Trouble::NoLeader)?;
+        let (id, partition) = partition.ok_or(OperationError::NoLeader)?;
         let mut epochs = self.leader_epochs.borrow_mut();
         let latest = epochs.entry((id, index)).or_default();
         *latest = partition.leader_epoch.max(*latest);
         if partition.leader_id < 0 || partition.leader_epoch < *latest {
-            return Err(Trouble::NoLeader);
+            return Err(OperationError::NoLeader);
         }
         Ok(Place {
             id,
@@ -207,16 +217,12 @@ impl Shared {
         &self,
         name: &str,
         place: &Place,
-        (batch, acks): (Vec<u8>, i16),
-    ) -> Result<i64, Trouble> {
-        let request = produce_request(
-            (name, place.id),
-            place.partition,
-            (batch, acks),
-            PRODUCE_HELD,
-        );
+        batch: Vec<u8>,
+        acks: i16,
+    ) -> Result<i64, OperationError> {
+        let request = produce_request(name, place.id, place.partition, batch, acks, PRODUCE_HELD);
         let answer = self.ask(place.leader, &request, DATA_WITHIN).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         let topic = response.responses.first();
         let told = topic.and_then(|topic| topic.partition_responses.first());
         accepted(told.map(|told| told.error_code))?;
@@ -224,7 +230,12 @@ impl Shared {
     }
 
     /// Deletes the records below the offset `before`.
-    pub(super) async fn trim(&self, name: &str, place: &Place, before: i64) -> Result<(), Trouble> {
+    pub(super) async fn trim(
+        &self,
+        name: &str,
+        place: &Place,
+        before: i64,
+    ) -> Result<(), OperationError> {
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic {
                 name: name.to_owned().into(),
@@ -236,14 +247,14 @@ impl Shared {
             timeout_ms: millis(DATA_WITHIN),
         };
         let answer = self.ask(place.leader, &request, DATA_WITHIN).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         let topic = response.topics.first();
         let told = topic.and_then(|topic| topic.partitions.first());
         accepted(told.map(|told| told.error_code))
     }
 
     /// Returns the log start offset.
-    async fn start_of(&self, name: &str, place: &Place) -> Result<i64, Trouble> {
+    async fn start_of(&self, name: &str, place: &Place) -> Result<i64, OperationError> {
         let request = ListOffsetsRequest {
             replica_id: -1,
             topics: vec![ListOffsetsTopic {
@@ -258,7 +269,7 @@ impl Shared {
             ..ListOffsetsRequest::default()
         };
         let answer = self.ask(place.leader, &request, DATA_WITHIN).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         let topic = response.topics.first();
         let told = topic.and_then(|topic| topic.partitions.first());
         accepted(told.map(|told| told.error_code))?;
@@ -270,8 +281,8 @@ impl Shared {
         &self,
         name: &str,
         place: &Place,
-    ) -> Result<BTreeMap<u64, i64>, Trouble> {
-        let garbled = |problem| Trouble::Call(CallError::Garbled(problem));
+    ) -> Result<BTreeMap<u64, i64>, OperationError> {
+        let garbled = |problem| OperationError::Call(CallError::Garbled(problem));
         let start = self.start_of(name, place).await?;
         let mut position = u64::try_from(start).map_err(|error| garbled(error.to_string()))?;
         let mut found = BTreeMap::new();
@@ -287,7 +298,12 @@ impl Shared {
     }
 
     /// Fetches a partition's batches from `offset` on, with one request.
-    async fn read_from(&self, name: &str, place: &Place, offset: i64) -> Result<Vec<u8>, Trouble> {
+    async fn read_from(
+        &self,
+        name: &str,
+        place: &Place,
+        offset: i64,
+    ) -> Result<Vec<u8>, OperationError> {
         let request = FetchRequest {
             max_wait_ms: 0,
             min_bytes: 0,
@@ -305,7 +321,7 @@ impl Shared {
             ..FetchRequest::default()
         };
         let answer = self.ask(place.leader, &request, DATA_WITHIN).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         accepted(Some(response.error_code))?;
         let topic = response.responses.first();
         let told = topic.and_then(|topic| topic.partitions.first());
@@ -315,11 +331,11 @@ impl Shared {
     }
 }
 
-pub(super) fn accepted(code: Option<ErrorCode>) -> Result<(), Trouble> {
+pub(super) fn accepted(code: Option<ErrorCode>) -> Result<(), OperationError> {
     match code {
         Some(ErrorCode::None) => Ok(()),
-        Some(code) => Err(Trouble::Refused(code)),
-        None => Err(Trouble::Call(CallError::Garbled(
+        Some(code) => Err(OperationError::Refused(code)),
+        None => Err(OperationError::Call(CallError::Garbled(
             "nothing about what was asked".to_owned(),
         ))),
     }

@@ -25,7 +25,7 @@ use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
 use tokio::time::sleep;
 
 use super::client::{Answer, CallError, Connection};
-use super::outcome::Trouble;
+use super::outcome::OperationError;
 use super::shared::{Shared, TOPIC};
 use super::topic::{millis, produce_request};
 use crate::history::{Action, Key, Kind, MicroOp, Note, Offset, Record, Value, Verb};
@@ -52,7 +52,7 @@ const BATCH_MAX: u64 = 3;
 const REWIND_PERCENT: u64 = 10;
 const REWIND_MAX: u64 = 2000;
 /// At most one in this many clients waits for one node to answer one kind of request.
-const WAITING_PART: u64 = 6;
+const WAITING_ONE_IN: u64 = 6;
 /// The number of keys to try when looking for one whose leader is not busy.
 const KEY_TRIES: usize = 10;
 /// The pause between two attempts of the final readers.
@@ -176,7 +176,7 @@ impl Worker {
     /// Picks a key whose leader does not have many requests in flight. If all clients waited for a
     /// node that is cut off, the other nodes would get no work.
     fn any_key(&mut self, verb: Verb) -> Key {
-        let many = usize::try_from(self.stride / WAITING_PART).unwrap_or(usize::MAX);
+        let many = usize::try_from(self.stride / WAITING_ONE_IN).unwrap_or(usize::MAX);
         let mut key = Key(0);
         for _ in 0..KEY_TRIES {
             let number = self.rng.index(self.shared.keys.len());
@@ -252,8 +252,8 @@ impl Worker {
                 self.record(Kind::Ok, sends(key, &values, base), Vec::new());
                 true
             }
-            Err((kind, trouble)) => {
-                let notes = vec![Note::Error(trouble.datum())];
+            Err((kind, error)) => {
+                let notes = vec![Note::Error(error.datum())];
                 self.record(kind, sends(key, &values, None), notes);
                 self.shared.stale.notify_waiters();
                 if kind == Kind::Info {
@@ -269,23 +269,24 @@ impl Worker {
         &self,
         node: i32,
         connection: &mut Connection,
-        (verb, key): (Verb, Key),
+        verb: Verb,
+        key: Key,
         request: &R,
-    ) -> Result<Answer<R>, Trouble> {
+    ) -> Result<Answer<R>, OperationError> {
         let within = match verb {
             Verb::Send => PRODUCE_WITHIN,
             Verb::Poll | Verb::Txn => FETCH_WITHIN,
         };
         let is_sent = Cell::new(false);
         let sent = || {
-            self.shared.began_at(node, (verb, key));
+            self.shared.began_at(node, verb, key);
             is_sent.set(true);
         };
         let answer = connection.call_telling(request, within, sent).await;
         if is_sent.get() {
-            self.shared.ended_at(node, (verb, key));
+            self.shared.ended_at(node, verb, key);
         }
-        answer.map_err(Trouble::Call)
+        answer.map_err(OperationError::Call)
     }
 
     /// Produces a batch. Returns the offset of its first value if the broker gave one, or else the
@@ -295,7 +296,7 @@ impl Worker {
         key: Key,
         values: &[Value],
         sequence: Option<i32>,
-    ) -> Result<Option<u64>, (Kind, Trouble)> {
+    ) -> Result<Option<u64>, (Kind, OperationError)> {
         let producer = self.producer.as_ref().zip(sequence);
         let stamp = producer.map(|(producer, sequence)| ProducerStamp {
             id: producer.id,
@@ -303,25 +304,27 @@ impl Worker {
             base_sequence: Sequence::from_wire(sequence),
         });
         let batch = aged_batch(values, stamp, self.shared.record_age)
-            .map_err(|trouble| (Kind::Fail, trouble))?;
+            .map_err(|error| (Kind::Fail, error))?;
         let until = clock::uptime() + REPEATED_FOR;
         let mut kind = Kind::Fail;
         loop {
-            let trouble = match self.attempt(key, &batch).await {
+            let error = match self.attempt(key, &batch).await {
                 Ok(base) => return Ok(base),
                 // The batch is already in the log, but the broker no longer knows its offset.
-                Err(Trouble::Refused(ErrorCode::DuplicateSequenceNumber)) => return Ok(None),
-                Err(trouble) => trouble,
+                Err(OperationError::Refused(ErrorCode::DuplicateSequenceNumber)) => {
+                    return Ok(None);
+                }
+                Err(error) => error,
             };
             // Once an attempt may have written the batch, a later failure cannot make the outcome
             // `fail`.
-            if trouble.of_send() == Kind::Info {
+            if error.of_send() == Kind::Info {
                 kind = Kind::Info;
             }
             // A deposed leader that does not know it yet may lack the previous batch.
             let is_out_of_sequence = matches!(
-                trouble,
-                Trouble::Refused(ErrorCode::OutOfOrderSequenceNumber)
+                error,
+                OperationError::Refused(ErrorCode::OutOfOrderSequenceNumber)
             );
             let is_over = clock::uptime() > until;
             if is_over && is_out_of_sequence && kind == Kind::Fail {
@@ -333,29 +336,35 @@ impl Worker {
             }
             let is_settled = kind == Kind::Fail && !is_out_of_sequence;
             if stamp.is_none() || is_settled || is_over {
-                return Err((kind, trouble));
+                return Err((kind, error));
             }
             self.shared.stale.notify_waiters();
             sleep(REPEAT_PAUSE).await;
         }
     }
 
-    async fn attempt(&mut self, key: Key, batch: &[u8]) -> Result<Option<u64>, Trouble> {
+    async fn attempt(&mut self, key: Key, batch: &[u8]) -> Result<Option<u64>, OperationError> {
         let leader = self.shared.view.borrow().leader(key);
-        let leader = leader.ok_or(Trouble::NoLeader)?;
-        let topic = (TOPIC, self.shared.view.borrow().topic_id);
-        let batch = (batch.to_vec(), -1);
-        let request = produce_request(topic, partition(key), batch, PRODUCE_HELD);
+        let leader = leader.ok_or(OperationError::NoLeader)?;
+        let topic_id = self.shared.view.borrow().topic_id;
+        let request = produce_request(
+            TOPIC,
+            topic_id,
+            partition(key),
+            batch.to_vec(),
+            -1,
+            PRODUCE_HELD,
+        );
         let mut connection = self.connection(leader).await?;
-        let answer = self.call(leader, &mut connection, (Verb::Send, key), &request);
+        let answer = self.call(leader, &mut connection, Verb::Send, key, &request);
         let answer = answer.await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         self.connections.insert(leader, connection);
         let mut told = response.responses.iter();
         let told = told.find_map(|topic| topic.partition_responses.first());
         let told = told.ok_or_else(|| garbled("no partition in it"))?;
         if told.error_code.is_error() {
-            return Err(Trouble::Refused(told.error_code));
+            return Err(OperationError::Refused(told.error_code));
         }
         Ok(u64::try_from(told.base_offset).ok())
     }
@@ -375,9 +384,9 @@ impl Worker {
                 self.record(Kind::Ok, action(Some(polled)), Vec::new());
                 true
             }
-            Err(trouble) => {
-                let mut notes = vec![Note::Error(trouble.datum())];
-                let is_lost = matches!(trouble, Trouble::Refused(ErrorCode::OffsetOutOfRange));
+            Err(error) => {
+                let mut notes = vec![Note::Error(error.datum())];
+                let is_lost = matches!(error, OperationError::Refused(ErrorCode::OffsetOutOfRange));
                 if is_lost {
                     notes.push(Note::EndProcess(true));
                 }
@@ -393,17 +402,17 @@ impl Worker {
         }
     }
 
-    async fn fetch(&mut self, key: Key) -> Result<Polled, Trouble> {
+    async fn fetch(&mut self, key: Key) -> Result<Polled, OperationError> {
         let leader = self.shared.view.borrow().leader(key);
-        let leader = leader.ok_or(Trouble::NoLeader)?;
+        let leader = leader.ok_or(OperationError::NoLeader)?;
         let request = self.fetch_request(leader);
         let mut connection = self.connection(leader).await?;
-        let answer = self.call(leader, &mut connection, (Verb::Poll, key), &request);
+        let answer = self.call(leader, &mut connection, Verb::Poll, key, &request);
         let answer = answer.await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         self.connections.insert(leader, connection);
         if response.error_code.is_error() {
-            return Err(Trouble::Refused(response.error_code));
+            return Err(OperationError::Refused(response.error_code));
         }
         let (mut polled, mut positions) = Polled::default();
         let mut refused = None;
@@ -415,7 +424,7 @@ impl Worker {
             let of = u64::try_from(told.partition_index).map(Key);
             let of = of.map_err(|_| garbled("a negative partition"))?;
             if told.error_code == ErrorCode::OffsetOutOfRange {
-                return Err(Trouble::Refused(told.error_code));
+                return Err(OperationError::Refused(told.error_code));
             }
             if told.error_code.is_error() {
                 refused.get_or_insert(told.error_code);
@@ -434,7 +443,7 @@ impl Worker {
             }
         }
         match refused {
-            Some(code) if positions.is_empty() => Err(Trouble::Refused(code)),
+            Some(code) if positions.is_empty() => Err(OperationError::Refused(code)),
             _ => Ok((polled, positions)),
         }
     }
@@ -499,7 +508,7 @@ impl Worker {
     /// Takes the connection to a node, which the caller puts back after use. A connection that is
     /// known to be closed is replaced, because a request on it would have an unknown outcome
     /// although no node received it.
-    async fn connection(&mut self, node: i32) -> Result<Connection, Trouble> {
+    async fn connection(&mut self, node: i32) -> Result<Connection, OperationError> {
         let known = self.connections.remove(&node);
         if let Some(mut open) = known
             && open.is_open()
@@ -507,14 +516,14 @@ impl Worker {
             return Ok(open);
         }
         let address = self.shared.addresses.get(&node).copied();
-        let address = address.ok_or(Trouble::NoLeader)?;
+        let address = address.ok_or(OperationError::NoLeader)?;
         let opened = Connection::open(address, CONNECT_WITHIN).await;
-        opened.map_err(Trouble::Call)
+        opened.map_err(OperationError::Call)
     }
 }
 
-fn garbled(problem: &str) -> Trouble {
-    Trouble::Call(CallError::Garbled(problem.to_owned()))
+fn garbled(problem: &str) -> OperationError {
+    OperationError::Call(CallError::Garbled(problem.to_owned()))
 }
 
 fn sends(key: Key, values: &[Value], base: Option<u64>) -> Action {
@@ -528,7 +537,10 @@ fn sends(key: Key, values: &[Value], base: Option<u64>) -> Action {
 }
 
 /// A batch of values, as an idempotent producer sends it if there is a stamp.
-pub(super) fn batch(values: &[Value], stamp: Option<ProducerStamp>) -> Result<Vec<u8>, Trouble> {
+pub(super) fn batch(
+    values: &[Value],
+    stamp: Option<ProducerStamp>,
+) -> Result<Vec<u8>, OperationError> {
     aged_batch(values, stamp, Duration::ZERO)
 }
 
@@ -536,7 +548,7 @@ fn aged_batch(
     values: &[Value],
     stamp: Option<ProducerStamp>,
     age: Duration,
-) -> Result<Vec<u8>, Trouble> {
+) -> Result<Vec<u8>, OperationError> {
     let mut builder = BatchBuilder::new();
     if let Some(stamp) = stamp {
         builder = builder.producer(stamp);

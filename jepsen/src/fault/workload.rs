@@ -209,9 +209,9 @@ impl Run for Shared {
 
     fn producing(&self, node: i32, key: Key, is_under_way: bool) {
         if is_under_way {
-            self.began_at(node, (Verb::Send, key));
+            self.began_at(node, Verb::Send, key);
         } else {
-            self.ended_at(node, (Verb::Send, key));
+            self.ended_at(node, Verb::Send, key);
         }
     }
 

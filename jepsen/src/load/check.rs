@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::Protocol;
-use super::member::{Shared, Trouble, WITHIN, accepted, name};
+use super::member::{MemberError, Shared, WITHIN, accepted, name};
 use crate::fault::client::Connection;
 
 /// The maximum number of groups in one request.
@@ -36,11 +36,13 @@ pub(super) async fn all(shared: &Rc<Shared>, deadline: Instant) -> Value {
     while !came && Instant::now() < deadline {
         match compare(shared).await {
             Ok(()) => came = true,
-            Err(Trouble::Wrong(what)) => {
+            Err(MemberError::Wrong(what)) => {
                 shared.board.borrow_mut().problem(what);
                 break;
             }
-            Err(Trouble::Away | Trouble::Again | Trouble::Unknown) => sleep(PAUSE).await,
+            Err(MemberError::Away | MemberError::Again | MemberError::Unknown) => {
+                sleep(PAUSE).await
+            }
         }
     }
     let board = shared.board.borrow();
@@ -54,14 +56,14 @@ pub(super) async fn all(shared: &Rc<Shared>, deadline: Instant) -> Value {
 }
 
 /// Asks each coordinator for its groups.
-async fn compare(shared: &Rc<Shared>) -> Result<(), Trouble> {
+async fn compare(shared: &Rc<Shared>) -> Result<(), MemberError> {
     let mut homes: BTreeMap<SocketAddr, Vec<usize>> = BTreeMap::new();
-    let mut asked = Vec::new();
+    let mut lookups = Vec::new();
     for group in 0..shared.options.groups {
-        asked.push((group, shared.ask(&name(group)).await?));
+        lookups.push((group, shared.start_lookup(&name(group)).await?));
     }
-    for (group, answered) in asked {
-        let home = answered.await.map_err(|_| Trouble::Away)?;
+    for (group, answered) in lookups {
+        let home = answered.await.map_err(|_| MemberError::Away)?;
         homes.entry(home.address).or_default().push(group);
     }
     let mut found = Vec::new();
@@ -87,7 +89,7 @@ async fn offsets(
     shared: &Shared,
     connection: &mut Connection,
     groups: &[usize],
-) -> Result<Vec<String>, Trouble> {
+) -> Result<Vec<String>, MemberError> {
     let group = |group: &usize| OffsetFetchRequestGroup {
         group_id: Cow::Owned(name(*group)),
         member_epoch: -1,
@@ -137,7 +139,7 @@ async fn classic_members(
     shared: &Shared,
     connection: &mut Connection,
     groups: &[usize],
-) -> Result<Vec<String>, Trouble> {
+) -> Result<Vec<String>, MemberError> {
     let request = DescribeGroupsRequest {
         groups: groups.iter().map(|group| name(*group).into()).collect(),
         ..DescribeGroupsRequest::default()
@@ -166,7 +168,7 @@ async fn consumer_members(
     shared: &Shared,
     connection: &mut Connection,
     groups: &[usize],
-) -> Result<Vec<String>, Trouble> {
+) -> Result<Vec<String>, MemberError> {
     let request = ConsumerGroupDescribeRequest {
         group_ids: groups.iter().map(|group| name(*group).into()).collect(),
         ..ConsumerGroupDescribeRequest::default()

@@ -14,7 +14,7 @@ use ottla::wire::messages::join_group::{JoinGroupRequest, JoinGroupRequestProtoc
 use ottla::wire::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use ottla::wire::versioned;
 
-use super::member::{Member, Trouble, WITHIN, accepted};
+use super::member::{Member, MemberError, WITHIN, accepted};
 
 /// The defaults of Kafka's consumer.
 const SESSION_MS: i32 = 45_000;
@@ -33,18 +33,18 @@ struct Joined {
     members: Vec<String>,
 }
 
-fn garbled(error: impl std::fmt::Display) -> Trouble {
-    Trouble::Wrong(error.to_string())
+fn garbled(error: impl std::fmt::Display) -> MemberError {
+    MemberError::Wrong(error.to_string())
 }
 
 impl Member {
     /// Joins the group and receives an assignment.
-    pub(super) async fn join_classic(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn join_classic(&mut self) -> Result<(), MemberError> {
         let joined = match self.ask_to_join().await? {
             Some(joined) => joined,
             // The coordinator requires a second request with the member id that it has just
             // assigned.
-            None => self.ask_to_join().await?.ok_or(Trouble::Unknown)?,
+            None => self.ask_to_join().await?.ok_or(MemberError::Unknown)?,
         };
         let assignments = self.assign(&joined.members)?;
         let request = SyncGroupRequest {
@@ -71,7 +71,7 @@ impl Member {
 
     /// Sends `JoinGroup`. Returns `None` if the member has only received its id, and must ask again
     /// with it.
-    async fn ask_to_join(&mut self) -> Result<Option<Joined>, Trouble> {
+    async fn ask_to_join(&mut self) -> Result<Option<Joined>, MemberError> {
         let subscription = ConsumerProtocolSubscription {
             topics: vec![Cow::Borrowed(&self.shared.options.topic)],
             ..ConsumerProtocolSubscription::default()
@@ -110,7 +110,7 @@ impl Member {
     fn assign(
         &self,
         members: &[String],
-    ) -> Result<Vec<SyncGroupRequestAssignment<'static>>, Trouble> {
+    ) -> Result<Vec<SyncGroupRequestAssignment<'static>>, MemberError> {
         let members: BTreeSet<_> = members.iter().collect();
         let count = members.len();
         let one = |(place, member): (usize, &String)| {
@@ -131,7 +131,7 @@ impl Member {
         members.into_iter().enumerate().map(one).collect()
     }
 
-    pub(super) async fn heartbeat_classic(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn heartbeat_classic(&mut self) -> Result<(), MemberError> {
         let request = HeartbeatRequest {
             group_id: Cow::Owned(self.group.clone()),
             generation_id: self.generation.unwrap_or(-1),

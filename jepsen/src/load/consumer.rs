@@ -9,14 +9,14 @@ use ottla::wire::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, RequestedTopicPartitions,
 };
 
-use super::member::{Member, Trouble, WITHIN, accepted};
+use super::member::{Member, MemberError, WITHIN, accepted};
 
 /// The default of Kafka's consumer.
 const REBALANCE_MS: i32 = 300_000;
 
 impl Member {
     /// Sends a heartbeat and applies any new assignment. Returns the time until the next heartbeat.
-    pub(super) async fn heartbeat_consumer(&mut self) -> Result<Duration, Trouble> {
+    pub(super) async fn heartbeat_consumer(&mut self) -> Result<Duration, MemberError> {
         let epoch = self.generation.unwrap_or(0);
         let is_full = self.is_news || epoch == 0;
         let owned = RequestedTopicPartitions {

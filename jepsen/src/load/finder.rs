@@ -30,21 +30,21 @@ pub(super) struct Home {
 }
 
 /// A group's id, and the channel for the answer.
-pub(super) type Ask = (String, oneshot::Sender<Home>);
+pub(super) type Lookup = (String, oneshot::Sender<Home>);
 
 /// Answers lookups until all senders are dropped.
-pub(super) async fn serve(bootstrap: Vec<SocketAddr>, mut asks: mpsc::Receiver<Ask>) {
+pub(super) async fn serve(bootstrap: Vec<SocketAddr>, mut lookups: mpsc::Receiver<Lookup>) {
     let mut waiting: BTreeMap<String, Vec<oneshot::Sender<Home>>> = BTreeMap::new();
     let (mut turn, mut link) = (0, None);
     loop {
         if waiting.is_empty() {
-            let Some((group, to)) = asks.recv().await else {
+            let Some((group, to)) = lookups.recv().await else {
                 return;
             };
             waiting.entry(group).or_default().push(to);
             sleep(GATHER).await;
         }
-        while let Ok((group, to)) = asks.try_recv() {
+        while let Ok((group, to)) = lookups.try_recv() {
             waiting.entry(group).or_default().push(to);
         }
         if let Ok(found) = find(&bootstrap, turn, &mut link, waiting.keys()).await {

@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::board::{Board, Seat};
-use super::finder::{self, Ask, Home};
+use super::finder::{self, Home, Lookup};
 use super::{Options, Protocol};
 use crate::fault::client::{CallError, Connection};
 use crate::rng::Rng;
@@ -35,7 +35,7 @@ pub(super) const WITHIN: Duration = Duration::from_secs(10);
 /// The pause before a member that has lost its coordinator looks for the next one.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The capacity of the lookup queue. All members may ask for a coordinator at the same time.
-const ASKS_MAX: usize = 10_000;
+const LOOKUPS_MAX: usize = 10_000;
 
 /// What all members share, on one thread.
 #[derive(Debug)]
@@ -45,13 +45,13 @@ pub(super) struct Shared {
     pub(super) partition_count: usize,
     pub(super) board: RefCell<Board>,
     pub(super) is_committing: Cell<bool>,
-    asks: mpsc::Sender<Ask>,
+    lookups: mpsc::Sender<Lookup>,
     gate: watch::Sender<bool>,
 }
 
 /// Why a member cannot continue as before.
 #[derive(Debug)]
-pub(super) enum Trouble {
+pub(super) enum MemberError {
     /// Its coordinator is elsewhere, or does not serve yet.
     Away,
     /// The group is rebalancing or has a newer generation, so the member must rejoin.
@@ -85,7 +85,7 @@ impl Shared {
     /// The topic's metadata could not be fetched.
     pub(super) async fn new(options: Options) -> Result<Self> {
         let (topic_id, partition_count) = topic(&options).await?;
-        let (asks, receiver) = mpsc::channel(ASKS_MAX);
+        let (lookups, receiver) = mpsc::channel(LOOKUPS_MAX);
         tokio::task::spawn_local(finder::serve(options.bootstrap.clone(), receiver));
         let partitions = (0..).take(partition_count).collect();
         let board = Board::new(
@@ -100,7 +100,7 @@ impl Shared {
             partition_count,
             board: RefCell::new(board),
             is_committing: Cell::new(true),
-            asks,
+            lookups,
             gate: watch::channel(false).0,
         })
     }
@@ -111,16 +111,22 @@ impl Shared {
     }
 
     /// The coordinator of a group, however long it takes.
-    pub(super) async fn home(&self, group: &str) -> Result<Home, Trouble> {
-        self.ask(group).await?.await.map_err(|_| Trouble::Away)
+    pub(super) async fn home(&self, group: &str) -> Result<Home, MemberError> {
+        self.start_lookup(group)
+            .await?
+            .await
+            .map_err(|_| MemberError::Away)
     }
 
     /// Starts a lookup of a group's coordinator. A caller with many groups starts all lookups
     /// before it waits for any.
-    pub(super) async fn ask(&self, group: &str) -> Result<oneshot::Receiver<Home>, Trouble> {
+    pub(super) async fn start_lookup(
+        &self,
+        group: &str,
+    ) -> Result<oneshot::Receiver<Home>, MemberError> {
         let (to, answered) = oneshot::channel();
-        let sent = self.asks.send((group.to_owned(), to)).await;
-        sent.map_err(|_| Trouble::Wrong("nobody finds coordinators".to_owned()))?;
+        let sent = self.lookups.send((group.to_owned(), to)).await;
+        sent.map_err(|_| MemberError::Wrong("nobody finds coordinators".to_owned()))?;
         Ok(answered)
     }
 }
@@ -152,7 +158,7 @@ async fn topic(options: &Options) -> Result<(Uuid, usize)> {
     Ok((topic.topic_id, topic.partitions.len()))
 }
 
-impl From<CallError> for Trouble {
+impl From<CallError> for MemberError {
     fn from(error: CallError) -> Self {
         match error {
             CallError::Garbled(what) => Self::Wrong(what),
@@ -162,15 +168,15 @@ impl From<CallError> for Trouble {
 }
 
 /// Maps an error code to the member's reaction.
-pub(super) fn accepted(what: &str, code: ErrorCode) -> Result<(), Trouble> {
+pub(super) fn accepted(what: &str, code: ErrorCode) -> Result<(), MemberError> {
     Err(match code {
         ErrorCode::None => return Ok(()),
         ErrorCode::NotCoordinator
         | ErrorCode::CoordinatorNotAvailable
-        | ErrorCode::CoordinatorLoadInProgress => Trouble::Away,
-        ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration => Trouble::Again,
-        ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => Trouble::Unknown,
-        other => Trouble::Wrong(format!("{what}: {}", other.name())),
+        | ErrorCode::CoordinatorLoadInProgress => MemberError::Away,
+        ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration => MemberError::Again,
+        ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => MemberError::Unknown,
+        other => MemberError::Wrong(format!("{what}: {}", other.name())),
     })
 }
 
@@ -202,24 +208,24 @@ impl Member {
     /// Runs the member until it gets an answer that no coordinator should give.
     pub(super) async fn run(mut self) {
         loop {
-            let Err(trouble) = self.step().await else {
+            let Err(error) = self.step().await else {
                 continue;
             };
-            match trouble {
-                Trouble::Away => {
+            match error {
+                MemberError::Away => {
                     self.link = None;
                     self.shared.board.borrow_mut().disconnected(self.seat);
                     sleep(PAUSE).await;
                 }
-                Trouble::Again => self.give_up(),
-                Trouble::Unknown => {
+                MemberError::Again => self.give_up(),
+                MemberError::Unknown => {
                     self.give_up();
                     // In the new protocol the member chose its own id, and keeps it.
                     if self.shared.options.protocol == Protocol::Classic {
                         self.id.clear();
                     }
                 }
-                Trouble::Wrong(what) => {
+                MemberError::Wrong(what) => {
                     let what = format!("{}, member {}: {what}", self.group, self.seat.place);
                     return self.shared.board.borrow_mut().problem(what);
                 }
@@ -234,7 +240,7 @@ impl Member {
     }
 
     /// Performs the member's next action: connecting, joining, a heartbeat or a commit.
-    async fn step(&mut self) -> Result<(), Trouble> {
+    async fn step(&mut self) -> Result<(), MemberError> {
         if self.link.is_none() {
             self.connect().await?;
         }
@@ -247,10 +253,10 @@ impl Member {
         let next = self.next_heartbeat.min(self.next_commit);
         tokio::select! {
             () = sleep_until(next) => {}
-            () = self.link()?.ended() => return Err(Trouble::Away),
+            () = self.link()?.ended() => return Err(MemberError::Away),
         }
         if self.next_heartbeat <= Instant::now() {
-            self.say_here().await?;
+            self.send_heartbeat().await?;
         }
         if self.next_commit <= Instant::now() {
             self.next_commit = Instant::now() + self.shared.options.commit;
@@ -261,7 +267,7 @@ impl Member {
         Ok(())
     }
 
-    async fn connect(&mut self) -> Result<(), Trouble> {
+    async fn connect(&mut self) -> Result<(), MemberError> {
         let home = self.shared.home(&self.group).await?;
         let mut link = Connection::open(home.address, WITHIN).await?;
         // Start with `ApiVersions`, as real clients do. A connection costs a node more once it has
@@ -281,10 +287,10 @@ impl Member {
         Ok(())
     }
 
-    async fn join(&mut self) -> Result<(), Trouble> {
+    async fn join(&mut self) -> Result<(), MemberError> {
         let mut gate = self.shared.gate.subscribe();
         let opened = gate.wait_for(|is_open| *is_open).await.map(|_| ());
-        opened.map_err(|_| Trouble::Wrong("nobody lets members join".to_owned()))?;
+        opened.map_err(|_| MemberError::Wrong("nobody lets members join".to_owned()))?;
         match self.shared.options.protocol {
             Protocol::Classic => {
                 self.join_classic().await?;
@@ -295,7 +301,7 @@ impl Member {
         Ok(())
     }
 
-    async fn say_here(&mut self) -> Result<(), Trouble> {
+    async fn send_heartbeat(&mut self) -> Result<(), MemberError> {
         let began = clock::uptime();
         let pause = match self.shared.options.protocol {
             Protocol::Classic => {
@@ -314,7 +320,7 @@ impl Member {
         Ok(())
     }
 
-    async fn commit(&mut self) -> Result<(), Trouble> {
+    async fn commit(&mut self) -> Result<(), MemberError> {
         if self.owned.is_empty() {
             return Ok(());
         }
@@ -336,7 +342,7 @@ impl Member {
 
     /// Sends a commit, and returns whether it was accepted. It is not accepted if the member has
     /// yet to learn its new epoch.
-    async fn send_commit(&mut self, offsets: &[(i32, i64)]) -> Result<bool, Trouble> {
+    async fn send_commit(&mut self, offsets: &[(i32, i64)]) -> Result<bool, MemberError> {
         let partitions = offsets
             .iter()
             .map(|(partition, offset)| OffsetCommitRequestPartition {
@@ -360,7 +366,7 @@ impl Member {
         let told = response.topics.iter().flat_map(|topic| &topic.partitions);
         let codes: Vec<_> = told.map(|partition| partition.error_code).collect();
         if codes.len() != offsets.len() {
-            return Err(Trouble::Wrong("a commit is half answered".to_owned()));
+            return Err(MemberError::Wrong("a commit is half answered".to_owned()));
         }
         if codes.contains(&ErrorCode::StaleMemberEpoch) {
             self.next_heartbeat = Instant::now();
@@ -381,8 +387,8 @@ impl Member {
         board.holds(self.seat, now, &self.id, generation, &self.owned);
     }
 
-    pub(super) fn link(&mut self) -> Result<&mut Connection, Trouble> {
-        self.link.as_mut().ok_or(Trouble::Away)
+    pub(super) fn link(&mut self) -> Result<&mut Connection, MemberError> {
+        self.link.as_mut().ok_or(MemberError::Away)
     }
 
     /// A random time within `interval` from now, so that the members do not act in lockstep.

@@ -358,11 +358,11 @@ impl World<'_> {
     pub(super) fn produce_on(&mut self, node: usize, key: ReplicaKey, to_all: bool) {
         let number = self.number();
         let mut rng = self.rng.fork();
-        let batch = client::batch(&self.clock, number, &mut rng);
+        let (bytes, records) = client::batch(&self.clock, number, &mut rng);
         let deadline = self.produce_deadline();
         let ears = self.ears.clone();
         if let Some(replica) = self.process(node).and_then(|process| process.replica(key)) {
-            client::produce(&replica, (node, &ears), batch, to_all, deadline);
+            client::produce(&replica, node, &ears, bytes, records, to_all, deadline);
             self.touch(node);
         }
     }
@@ -389,7 +389,7 @@ impl World<'_> {
             let before = log_content::raw(led.high_watermark()).saturating_sub(back);
             self.oracle.delete_below(key, before);
             let before = log_content::offset(before);
-            client::delete(&replica, (node, &ears), Some(before), deadline);
+            client::delete(&replica, node, &ears, Some(before), deadline);
             self.touch(node);
         }
     }
@@ -452,6 +452,6 @@ impl World<'_> {
         let batches = batches.map_err(|error| broken("wrong record", node, key, &error))?;
         self.counts.add("consumer read");
         self.oracle
-            .consumed((node, key), led.state.leader_epoch, &batches)
+            .consumed(node, key, led.state.leader_epoch, &batches)
     }
 }

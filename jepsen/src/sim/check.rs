@@ -42,14 +42,14 @@ use ottla_storage::{LeaderEpoch, LogView, Offset};
 
 use super::count::Counts;
 use super::handovers::Handovers;
-use super::history::{History, refused_and_appended};
+use super::history::{History, false_refusal};
 use super::log_content::{Batch, batches, raw};
 use super::mark::{Content, Left, Mark};
 use super::node::{Node, broker, position};
 use super::policy_rules::{Outside, SOURCE_EPOCH};
 use super::rules::{
     check_members, check_minimum, check_move, check_order, check_recovered, check_recovered_length,
-    count_move, eligible, is_refilling, is_removed_in, may_let_in_and_elect, standing,
+    count_move, describe_replica, eligible, is_refilling, is_removed_in, may_elect_newcomer,
 };
 use super::table::Writer;
 use crate::decisions::{changes_phase, state};
@@ -96,7 +96,7 @@ pub(super) struct Oracle {
     pub(super) writer: Writer,
     /// Even a chosen unclean election must lose nothing, because an operator asks for one only when all nodes are back.
     pub(super) excuses_nothing: bool,
-    pub(super) policy: Outside,
+    pub(super) outside: Outside,
     pub(super) handovers: Handovers,
 }
 
@@ -153,7 +153,7 @@ impl Scene<'_> {
                 View::Closed | View::Refused(_) => continue,
             };
             if is_led != (machine.id == leader) || high_watermark != end {
-                let what = format!("all is healed, and it {}", standing(&view));
+                let what = format!("all is healed, and it {}", describe_replica(&view));
                 return Err(broken("liveness", node, key, &what));
             }
         }
@@ -227,7 +227,7 @@ impl Oracle {
                 ),
                 View::Closed | View::Refused(_) => continue,
             };
-            let source = self.policy.sources.get(&key);
+            let source = self.outside.sources.get(&key);
             if let Some(source) =
                 source.filter(|it| it.is_forked_from(log) && mark.epoch.get() > SOURCE_EPOCH)
             {
@@ -255,7 +255,7 @@ impl Oracle {
                 }
                 self.contents.remove(&name);
                 self.left.remove(&(node, key));
-                self.check_replica(scene, (node, key), (None, mark), log, counts)?;
+                self.check_replica(scene, node, key, None, mark, log, counts)?;
                 continue;
             }
             let before = self.marks.insert(name, mark);
@@ -274,9 +274,9 @@ impl Oracle {
             let left = self.left.remove(&(node, key));
             if let Some(left) = left.filter(|it| !self.is_set_aside(scene, key, it.start, &view)) {
                 if machine.is_injured() {
-                    check_recovered_length(&left, (mark, node, key))?;
+                    check_recovered_length(&left, mark, node, key)?;
                 } else {
-                    check_recovered(&left, self.histories.get(&key), log, (mark, node, key))?;
+                    check_recovered(&left, self.histories.get(&key), log, mark, node, key)?;
                 }
             }
             if before.is_some_and(|before| {
@@ -288,9 +288,9 @@ impl Oracle {
             }) {
                 continue;
             }
-            let is_readable = !machine.is_injured() && !machine.is_dark();
-            self.policy
-                .check(scene, (node, key), mark, (log, is_readable))?;
+            let is_readable = !machine.is_injured() && !machine.has_lost_power();
+            self.outside
+                .check(scene, node, key, mark, log, is_readable)?;
             let is_set_aside = before.is_some_and(|it| {
                 it.epoch < mark.epoch && self.is_set_aside(scene, key, it.log_start, &view)
             });
@@ -298,7 +298,7 @@ impl Oracle {
                 counts.add("leader's log set aside for the remote log");
             }
             let before = before.filter(|_| !is_set_aside);
-            self.check_replica(scene, (node, key), (before, mark), log, counts)?;
+            self.check_replica(scene, node, key, before, mark, log, counts)?;
         }
         Ok(())
     }
@@ -340,8 +340,10 @@ impl Oracle {
     fn check_replica(
         &mut self,
         scene: &Scene<'_>,
-        (node, key): (usize, ReplicaKey),
-        (before, now): (Option<Mark>, Mark),
+        node: usize,
+        key: ReplicaKey,
+        before: Option<Mark>,
+        now: Mark,
         log: &LogView,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
@@ -365,7 +367,7 @@ impl Oracle {
         if before.is_some_and(|before| before.epoch > now.epoch) {
             return bad("R5", "it acts under an older leader epoch than before");
         }
-        let source = self.policy.sources.get(&key);
+        let source = self.outside.sources.get(&key);
         // A mirrored log that restarts at its source's log start moves its high watermark without
         // committing anything.
         let is_skipped_to = source.is_some() && now.high_watermark == now.log_start;
@@ -385,9 +387,9 @@ impl Oracle {
         // Nobody can read the files of a disk without power.
         let is_injured = scene.is_injured(node)
             || is_refilling(&self.deleted_below, key, log)
-            || scene.nodes.get(node).is_some_and(Node::is_dark);
+            || scene.nodes.get(node).is_some_and(Node::has_lost_power);
         if !is_injured {
-            self.check_content((node, boot, key), (before, now), log, counts)?;
+            self.check_content(node, boot, key, before, now, log, counts)?;
         }
         if !now.is_led {
             return Ok(());
@@ -414,7 +416,7 @@ impl Oracle {
                 );
             }
             if !is_skipped_to {
-                check_minimum(scene, (node, key), before, now)?;
+                check_minimum(scene, node, key, before, now)?;
             }
         }
         let history = self.histories.entry(key).or_default();
@@ -434,13 +436,13 @@ impl Oracle {
             // A mirrored log that has begun anew has no epoch, so an election by logs prefers an older log. That log may lack only
             // records that the source has deleted.
             let is_deleted = Some(&history.end) <= self.deleted_below.get(&key);
-            if self.policy.sources.contains_key(&key) && is_deleted && now.log_end < history.end {
+            if self.outside.sources.contains_key(&key) && is_deleted && now.log_end < history.end {
                 history.cut_at(now.log_end);
             }
-            history.begin_epoch((node, key), now, (log, is_injured))?;
+            history.begin_epoch(node, key, now, log, is_injured)?;
         }
         if is_new && !is_late && !is_injured {
-            self.handovers.check_successor((node, key), now, counts)?;
+            self.handovers.check_successor(node, key, now, counts)?;
         }
         if now.high_watermark > history.end && !is_skipped_to {
             let fresh = match batches(log, history.end, now.high_watermark) {
@@ -469,7 +471,7 @@ impl Oracle {
             // the high watermark.
             history.end = history.end.max(now.high_watermark);
             let (epoch, end) = (now.epoch, history.end);
-            self.check_in_sync(scene, (node, key), epoch, end)?;
+            self.check_in_sync(scene, node, key, epoch, end)?;
         }
         Ok(())
     }
@@ -477,14 +479,17 @@ impl Oracle {
     /// Compares a log's new batches with all other logs and with the committed history.
     fn check_content(
         &mut self,
-        (node, boot, key): (usize, u64, ReplicaKey),
-        (before, now): (Option<Mark>, Mark),
+        node: usize,
+        boot: u64,
+        key: ReplicaKey,
+        before: Option<Mark>,
+        now: Mark,
         log: &LogView,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
         let known = before.map_or(0, |before| before.log_end.min(now.log_end));
         let history = self.histories.entry(key).or_default();
-        let found = history.match_logs((node, key), log, known)?;
+        let found = history.match_logs(node, key, log, known)?;
         if before.is_none()
             && found
                 .first()
@@ -511,7 +516,7 @@ impl Oracle {
             let from = before.filter(|_| is_longer);
             let from = from.map_or(0, |before| before.high_watermark);
             let to = now.high_watermark.min(history.end);
-            history.check_range((node, key), "divergence", log, (from, to))?;
+            history.check_range(node, key, "divergence", log, from, to)?;
         }
         Ok(())
     }
@@ -521,7 +526,8 @@ impl Oracle {
     fn check_in_sync(
         &self,
         scene: &Scene<'_>,
-        (node, key): (usize, ReplicaKey),
+        node: usize,
+        key: ReplicaKey,
         epoch: LeaderEpoch,
         end: u64,
     ) -> Result<(), Violation> {
@@ -544,7 +550,7 @@ impl Oracle {
                 return Err(broken("R4", member, key, &text));
             }
             if !scene.is_injured(member) && !is_refilling(&self.deleted_below, key, &log) {
-                history.check_prefix((member, key), "R4", &log, end)?;
+                history.check_prefix(member, key, "R4", &log, end)?;
             }
         }
         Ok(())
@@ -554,7 +560,8 @@ impl Oracle {
     pub(super) fn acknowledged(
         &mut self,
         scene: &Scene<'_>,
-        (node, key): (usize, ReplicaKey),
+        node: usize,
+        key: ReplicaKey,
         batch: Batch,
     ) -> Result<(), Violation> {
         let history = self.histories.entry(key).or_default();
@@ -592,7 +599,8 @@ impl Oracle {
     /// Records and checks a batch that was refused as not written. It must never be in any log.
     pub(super) fn refused(
         &mut self,
-        (node, key): (usize, ReplicaKey),
+        node: usize,
+        key: ReplicaKey,
         crc: u32,
     ) -> Result<(), Violation> {
         let history = self.histories.entry(key).or_default();
@@ -600,7 +608,7 @@ impl Oracle {
         let mut all = history.places.values();
         match all.find(|(batch, _)| batch.crc == crc) {
             None => Ok(()),
-            Some((batch, _)) => Err(refused_and_appended((node, key), batch)),
+            Some((batch, _)) => Err(false_refusal(node, key, batch)),
         }
     }
 
@@ -630,7 +638,7 @@ impl Oracle {
             };
             // An elected replica was in sync before, unless the same change added it to the ISR.
             if old.leader_epoch != change.new.leader_epoch
-                && !may_let_in_and_elect(images, old, &change.new)
+                && !may_elect_newcomer(images, old, &change.new)
             {
                 continue;
             }
@@ -649,7 +657,7 @@ impl Oracle {
                     return Err(broken("R4", member, key, &text));
                 }
                 if !scene.is_injured(member) {
-                    history.check_prefix((member, key), "R4", &log, history.end)?;
+                    history.check_prefix(member, key, "R4", &log, history.end)?;
                 }
             }
         }
@@ -659,7 +667,8 @@ impl Oracle {
     /// R7: a consumer receives only committed batches.
     pub(super) fn consumed(
         &self,
-        (node, key): (usize, ReplicaKey),
+        node: usize,
+        key: ReplicaKey,
         epoch: LeaderEpoch,
         read: &[Batch],
     ) -> Result<(), Violation> {
@@ -672,7 +681,7 @@ impl Oracle {
         let is_known = |batch: &&Batch| !history.unread.iter().any(|it| it.contains(&batch.base));
         for batch in read.iter().filter(is_known) {
             let is_given_up = self
-                .policy
+                .outside
                 .sources
                 .get(&key)
                 .is_some_and(|it| it.has_given_up(batch));
@@ -794,7 +803,8 @@ impl Oracle {
         &mut self,
         before: &MetadataImage,
         scene: &Scene<'_>,
-        (entry, fenced): (&Entry, &BTreeSet<BrokerId>),
+        entry: &Entry,
+        fenced: &BTreeSet<BrokerId>,
         may_lose: bool,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
@@ -830,11 +840,13 @@ impl Oracle {
                     .extend(lost.map(|id| ((position(*id), key), after.version())));
                 count_move(old, &change.new, counts);
                 self.handovers
-                    .note_change([before, after], key, (old, &change.new), fenced);
+                    .note_change(before, after, key, old, &change.new, fenced);
                 check_move(old, &change.new, |ids| self.targets.contains(&(key, ids)))?;
                 self.check_change(
-                    ([before, after], key),
-                    (old, &change.new),
+                    [before, after],
+                    key,
+                    old,
+                    &change.new,
                     may_lose || changes_phase(before, after, *topic),
                     |both| alive(key, both),
                     counts,
@@ -842,7 +854,7 @@ impl Oracle {
             }
         }
         for topic in after.topics().iter() {
-            self.follow_policy((before, after), topic, counts)?;
+            self.follow_policy(before, after, topic, counts)?;
             for (index, partition) in topic.partitions() {
                 check_members(after, index.get(), partition)?;
             }
@@ -864,8 +876,10 @@ impl Oracle {
     /// Checks the election in a partition's change, if there is one, and counts the kind of change.
     fn check_change(
         &mut self,
-        (images, key): ([&MetadataImage; 2], ReplicaKey),
-        (old, new): (&PartitionImage, &PartitionImage),
+        images: [&MetadataImage; 2],
+        key: ReplicaKey,
+        old: &PartitionImage,
+        new: &PartitionImage,
         may_lose: bool,
         alive: impl Fn((&PartitionImage, &PartitionImage)) -> Option<BrokerId>,
         counts: &mut Counts,
@@ -905,8 +919,8 @@ impl Oracle {
         let winner = winner.filter(|id| !old.isr.contains(id) && !old.elr.contains(id));
         // The last replica to catch up may complete a move or replace a damaged leader, and lead at
         // once. The check of R4 ensures that it has all records.
-        let is_let_in = may_let_in_and_elect(images, old, new)
-            && new.recovery_state == RecoveryState::Recovered;
+        let is_let_in =
+            may_elect_newcomer(images, old, new) && new.recovery_state == RecoveryState::Recovered;
         let winner = winner.filter(|_| !is_let_in);
         // If one entry has several changes, only their result is visible. The winner may have
         // joined the ISR or the ELR in between.
@@ -1000,17 +1014,17 @@ impl Oracle {
                 scene.check_level(key, leader)?;
                 if Some(key.topic) == self.table {
                     for (node, log) in logs.iter().filter(|_| history.unclean.is_empty()) {
-                        self.writer.check((*node, key), log)?;
+                        self.writer.check(*node, key, log)?;
                     }
                     continue;
                 }
                 let start = logs.iter().map(|(_, log)| raw(log.log_start())).max();
                 for (node, log) in logs {
-                    history.check_prefix((node, key), "loss", &log, history.end)?;
-                    history.check_acked((node, key), &log)?;
+                    history.check_prefix(node, key, "loss", &log, history.end)?;
+                    history.check_acked(node, key, &log)?;
                     let all = batches(&log, start.unwrap_or(0), u64::MAX)
                         .map_err(|error| broken("S4", node, key, &error))?;
-                    check_order((node, key), &all)?;
+                    check_order(node, key, &all)?;
                     if first.as_ref().is_some_and(|first| *first != all) {
                         let text = format!("its log is not the one of {leader}");
                         return Err(broken("divergence", node, key, &text));

@@ -112,8 +112,10 @@ pub(super) fn batch(clock: &SimClock, number: u64, rng: &mut Rng) -> (BytesMut, 
 /// Sends a batch to a replica that may or may not lead.
 pub(super) fn produce(
     replica: &Replica,
-    (node, ears): (usize, &Arc<Ears>),
-    (bytes, records): (BytesMut, u64),
+    node: usize,
+    ears: &Arc<Ears>,
+    bytes: BytesMut,
+    records: u64,
     to_all: bool,
     deadline: MonoMillis,
 ) {
@@ -146,7 +148,8 @@ pub(super) fn produce(
 /// `None`.
 pub(super) fn delete(
     replica: &Replica,
-    (node, ears): (usize, &Arc<Ears>),
+    node: usize,
+    ears: &Arc<Ears>,
     before: Option<Offset>,
     deadline: MonoMillis,
 ) {

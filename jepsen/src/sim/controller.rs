@@ -29,7 +29,7 @@ pub(super) struct Controller {
 /// A group that was proposed, or whose answers wait for a barrier.
 pub(super) struct InFlight {
     pub(super) number: u64,
-    pub(super) asked: Vec<Asked>,
+    pub(super) calls: Vec<Asked>,
     pub(super) decisions: Vec<Decided>,
     /// The number of committed entries that were missing from the image on which the group was
     /// decided.
@@ -77,7 +77,8 @@ impl Controller {
         &mut self,
         now: MonoMillis,
         image: &MetadataImage,
-        (broker, epoch): (BrokerId, BrokerEpoch),
+        broker: BrokerId,
+        epoch: BrokerEpoch,
     ) {
         if self.sessions.suspect(now, image, broker, epoch).is_some() {
             self.sessions.fenced_by_probe(now, broker, epoch);
@@ -125,7 +126,8 @@ impl Controller {
         settings: &Settings,
         image: &MetadataImage,
         behind: usize,
-        (number, seed): (u64, u128),
+        number: u64,
+        seed: u128,
     ) -> Option<Next> {
         self.end_rivals(now, image);
         if self.waiting.is_empty() || self.in_flight.is_some() {
@@ -145,7 +147,7 @@ impl Controller {
         };
         self.in_flight = Some(InFlight {
             number,
-            asked: self.waiting.drain(..count).collect(),
+            calls: self.waiting.drain(..count).collect(),
             decisions: decided.decisions,
             behind,
         });
@@ -153,8 +155,8 @@ impl Controller {
     }
 
     /// Requeues the commands of a rejected group, so that they are decided again.
-    pub(super) fn put_back(&mut self, asked: Vec<Asked>) {
-        for each in asked.into_iter().rev() {
+    pub(super) fn put_back(&mut self, calls: Vec<Asked>) {
+        for each in calls.into_iter().rev() {
             self.waiting.push_front(each);
         }
     }

@@ -75,8 +75,7 @@ impl World<'_> {
             (Target::LogDirectory, _) => machine.disk.lose(path.parent().unwrap_or(path)),
             (_, Harm::Remove) => machine.disk.lose(path),
             (Target::Segment, Harm::FlipBit) => {
-                let synced =
-                    key.and_then(|key| recovery_point_after_a_crash(machine, key, damage.seed));
+                let synced = key.and_then(|key| durable_recovery_point(machine, key, damage.seed));
                 machine.disk.corrupt(path, |bytes| {
                     let at = byte_of_a_batch(bytes, settled.is_some(), &mut rng);
                     let intact = bytes.clone();
@@ -292,7 +291,7 @@ fn headers(bytes: &[u8]) -> Vec<(usize, BatchHeader)> {
 }
 
 /// The recovery point that a log would have if the power failed now, or `None` if the journal would not know the log.
-fn recovery_point_after_a_crash(machine: &Node, key: ReplicaKey, seed: u64) -> Option<u64> {
+fn durable_recovery_point(machine: &Node, key: ReplicaKey, seed: u64) -> Option<u64> {
     let disk = machine.disk.fork();
     disk.crash(seed);
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());

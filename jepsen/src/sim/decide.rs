@@ -57,7 +57,7 @@ impl World<'_> {
             if let Some(controller) = self.process(node).and_then(|p| p.controller.as_mut()) {
                 controller.in_flight = Some(InFlight {
                     number,
-                    asked: Vec::new(),
+                    calls: Vec::new(),
                     decisions: Vec::new(),
                     behind: 0,
                 });
@@ -96,7 +96,7 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn suspect(&mut self, (id, epoch): (BrokerId, BrokerEpoch)) {
+    pub(super) fn suspect(&mut self, id: BrokerId, epoch: BrokerEpoch) {
         let now = self.mono();
         let is_alive = self
             .nodes
@@ -113,7 +113,7 @@ impl World<'_> {
         if let Some(process) = self.process(leader) {
             let image = process.publisher.image();
             if let Some(controller) = process.controller.as_mut().filter(|c| c.is_active) {
-                controller.is_gone(now, &image, (id, epoch));
+                controller.is_gone(now, &image, id, epoch);
                 self.touch(leader);
             }
         }
@@ -133,7 +133,7 @@ impl World<'_> {
         let Some(controller) = process.controller.as_mut().filter(|c| c.is_active) else {
             return;
         };
-        match controller.decide(now, &settings, &image, behind, (number, seed)) {
+        match controller.decide(now, &settings, &image, behind, number, seed) {
             Some(Next::Barrier) => {
                 let delay = 1 + self.rng.below(self.plan.shape.delay);
                 self.schedule_on(node, delay, Event::Barrier(number));
@@ -228,7 +228,7 @@ impl World<'_> {
             return Ok(());
         }
         if applied == Some(Applied::Stale) {
-            controller.put_back(group.asked);
+            controller.put_back(group.calls);
             return Ok(());
         }
         if group.behind > 0 {
@@ -241,7 +241,7 @@ impl World<'_> {
         }
         let mut unfinished = Vec::new();
         let mut answers = Vec::new();
-        for (asked, decision) in group.asked.into_iter().zip(group.decisions) {
+        for (asked, decision) in group.calls.into_iter().zip(group.decisions) {
             match decision {
                 Decided::Last(outcome) => answers.push((asked, outcome.ok())),
                 Decided::Step => unfinished.push(asked),

@@ -144,7 +144,8 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn find(
-        (process, image): (&Process, &MetadataImage),
+        process: &Process,
+        image: &MetadataImage,
         key: ReplicaKey,
         ask: PartitionAsk,
         follower: Follower,

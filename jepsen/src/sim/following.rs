@@ -45,12 +45,12 @@ struct Link {
     /// The time for which the task's next wake-up is scheduled.
     timer: Option<MonoMillis>,
     pipeline: Pipeline,
-    out: VecDeque<Out>,
+    pending_fetches: VecDeque<PendingFetch>,
     /// The fetch whose answer is due, and the number of its timeout.
     due: Option<(u64, u64)>,
     /// For the checks: the positions that the requests have sent, and the state that the answers
     /// have reported.
-    asked: BTreeMap<ReplicaKey, Position>,
+    requested: BTreeMap<ReplicaKey, Position>,
     told: BTreeMap<ReplicaKey, Told>,
     replicas: BTreeMap<ReplicaKey, Arc<Replica>>,
 }
@@ -59,7 +59,7 @@ struct Link {
 type Breach = (&'static str, ReplicaKey, &'static str);
 
 #[derive(Debug)]
-struct Out {
+struct PendingFetch {
     number: u64,
     is_incremental: bool,
     is_answered: bool,
@@ -117,7 +117,7 @@ impl Following {
 
 impl Link {
     fn disconnect(&mut self) {
-        self.out.clear();
+        self.pending_fetches.clear();
         self.pipeline = Pipeline::default();
         self.partitions.reset();
     }
@@ -139,29 +139,32 @@ impl Link {
             counts.add("fetch hurried");
         }
         if ask.session_epoch == 0 {
-            self.asked.clear();
+            self.requested.clear();
         }
-        self.asked.extend(ask.named.iter().copied());
-        self.asked.retain(|key, _| !ask.forgotten.contains(key));
+        self.requested.extend(ask.named.iter().copied());
+        self.requested.retain(|key, _| !ask.forgotten.contains(key));
         Some((ask, grant))
     }
 
     /// Finds a partition whose position in the session no longer matches its replica.
     fn outdated(&self, process: &Process) -> Option<ReplicaKey> {
-        let is_there = |key: &ReplicaKey, asked: &Position| {
+        let is_there = |key: &ReplicaKey, requested: &Position| {
             let view = process.replica(*key).map(|replica| replica.view_owned());
-            matches!(view.as_deref(), Some(View::Followed(view)) if view.leader_epoch == asked.leader_epoch
-                && (view.flushing_from == Some(asked.offset)
+            matches!(view.as_deref(), Some(View::Followed(view)) if view.leader_epoch == requested.leader_epoch
+                && (view.flushing_from == Some(requested.offset)
                     || (view.is_fetchable
-                        && view.goes_on_at() == (asked.offset, asked.last_epoch)
-                        && view.reported_start == asked.log_start)))
+                        && view.goes_on_at() == (requested.offset, requested.last_epoch)
+                        && view.reported_start == requested.log_start)))
         };
-        let outdated = self.asked.iter().find(|(key, asked)| !is_there(key, asked));
+        let outdated = self
+            .requested
+            .iter()
+            .find(|(key, requested)| !is_there(key, requested));
         outdated.map(|(key, _)| *key)
     }
 
     /// The epoch in which a replica follows, and the end of its log.
-    fn standing(&self, key: ReplicaKey) -> Option<(LeaderEpoch, Offset)> {
+    fn followed_end(&self, key: ReplicaKey) -> Option<(LeaderEpoch, Offset)> {
         match &**self.replicas.get(&key)?.view() {
             View::Followed(view) => Some((view.leader_epoch, view.log.log_end())),
             _ => None,
@@ -181,18 +184,22 @@ impl Link {
     /// Processes the answers that have arrived, in the order of their fetches.
     fn hear_all(
         &mut self,
-        moment: (MonoMillis, Limit<'_>),
+        now: MonoMillis,
+        limit: Limit<'_>,
         counts: &mut Counts,
     ) -> Result<(), Breach> {
-        while let Some(out) = self.out.pop_front_if(|out| out.is_answered) {
-            if let Some(response) = &out.response {
-                self.hear(moment, (&out, response), counts)?;
+        while let Some(pending) = self
+            .pending_fetches
+            .pop_front_if(|pending| pending.is_answered)
+        {
+            if let Some(response) = &pending.response {
+                self.hear(now, limit, &pending, response, counts)?;
                 continue;
             }
             if !self.pipeline.refused(&mut self.partitions) {
                 self.disconnect();
             }
-            if self.out.is_empty() {
+            if self.pending_fetches.is_empty() {
                 counts.add("fetch session lost");
             }
         }
@@ -201,8 +208,10 @@ impl Link {
 
     fn hear(
         &mut self,
-        (now, limit): (MonoMillis, Limit<'_>),
-        (out, response): (&Out, &Response),
+        now: MonoMillis,
+        limit: Limit<'_>,
+        pending: &PendingFetch,
+        response: &Response,
         counts: &mut Counts,
     ) -> Result<(), Breach> {
         if response.accepted.session_id == 0 {
@@ -211,8 +220,11 @@ impl Link {
         self.pipeline
             .accepted(&mut self.partitions, response.accepted);
         for (key, fetched) in &response.named {
-            let asked = self.asked.get(key).map(|asked| asked.offset);
-            if fetched.bounds.is_some_and(|(start, _)| Some(start) > asked) {
+            let requested = self.requested.get(key).map(|requested| requested.offset);
+            if fetched
+                .bounds
+                .is_some_and(|(start, _)| Some(start) > requested)
+            {
                 counts.add("log begun anew behind its leader");
             }
             self.count_stream(*key, fetched, counts);
@@ -221,18 +233,18 @@ impl Link {
                 is_resting: false,
             };
             let before = self.told.insert(*key, told);
-            if out.is_incremental && before.is_some_and(|before| before.is_resting) {
+            if pending.is_incremental && before.is_some_and(|before| before.is_resting) {
                 counts.add("resting partition woken");
             }
             let partition = (*key, &fetched.data);
             let later = self
-                .standing(*key)
+                .followed_end(*key)
                 .filter(|(epoch, _)| epoch.get() > fetched.leader_epoch);
             self.partitions
                 .hear(now, limit, partition, fetched.answer());
             if later.is_some() {
                 counts.add("answer of an earlier leader epoch");
-                if self.standing(*key) > later {
+                if self.followed_end(*key) > later {
                     return Err((
                         "R13",
                         *key,
@@ -286,7 +298,7 @@ impl World<'_> {
             image,
             me,
         };
-        link.hear_all((now, limit), &mut self.counts)
+        link.hear_all(now, limit, &mut self.counts)
             .map_err(|(rule, key, text)| broken(rule, node, key, text))?;
         let was_ready = link.partitions.is_ready();
         link.partitions.look(now, limit);
@@ -300,7 +312,7 @@ impl World<'_> {
         let next_look = link.partitions.next_look();
         let timer = next_look.filter(|at| link.timer.replace(*at) != Some(*at));
         let request = ask.map(|(ask, grant)| {
-            link.out.push_back(Out {
+            link.pending_fetches.push_back(PendingFetch {
                 number,
                 is_incremental: ask.session_epoch != 0,
                 is_answered: false,
@@ -313,14 +325,14 @@ impl World<'_> {
                 follower: Follower { id: me, epoch },
                 ask,
                 grant: has_grants.then_some(grant),
-                all: link.asked.clone(),
+                all: link.requested.clone(),
             }
         });
         let front = link
-            .out
+            .pending_fetches
             .front()
             .filter(|_| link.pipeline.expects_answer())
-            .map(|out| out.number);
+            .map(|pending| pending.number);
         let is_other_due = front != link.due.map(|(fetch, _)| fetch);
         if is_other_due {
             link.due = front.map(|fetch| (fetch, number));
@@ -355,12 +367,12 @@ impl World<'_> {
             .into_iter()
             .flat_map(|it| it.following.links.values_mut())
         {
-            if let Some(out) = link
-                .out
+            if let Some(pending) = link
+                .pending_fetches
                 .iter_mut()
-                .find(|out| out.number == number && !out.is_answered)
+                .find(|pending| pending.number == number && !pending.is_answered)
             {
-                (out.is_answered, out.response) = (true, response);
+                (pending.is_answered, pending.response) = (true, response);
                 return link.alarm.ring();
             }
         }

@@ -78,8 +78,8 @@ impl World<'_> {
                     })?,
                 }
             }
-            Event::Suspect(id, epoch) => self.suspect((id, epoch)),
-            Event::Quorum => self.look_after_quorum()?,
+            Event::Suspect(id, epoch) => self.suspect(id, epoch),
+            Event::Quorum => self.maintain_quorum()?,
             Event::Commit(number) => self.commit_pending(number)?,
             Event::Restart => {
                 if self

@@ -30,9 +30,11 @@ impl Handovers {
     /// fenced, even if it also readmitted them.
     pub(super) fn note_change(
         &mut self,
-        [before, after]: [&MetadataImage; 2],
+        before: &MetadataImage,
+        after: &MetadataImage,
         key: ReplicaKey,
-        (old, new): (&PartitionImage, &PartitionImage),
+        old: &PartitionImage,
+        new: &PartitionImage,
         fenced: &BTreeSet<BrokerId>,
     ) {
         let Some((leader, successor)) = old.leader.zip(new.leader) else {
@@ -63,7 +65,8 @@ impl Handovers {
     /// Checks a leader that begins its epoch.
     pub(super) fn check_successor(
         &self,
-        (node, key): (usize, ReplicaKey),
+        node: usize,
+        key: ReplicaKey,
         mark: Mark,
         counts: &mut Counts,
     ) -> Result<(), Violation> {

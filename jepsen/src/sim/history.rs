@@ -33,9 +33,9 @@ pub(super) struct History {
     pub(super) unread: Vec<Range<u64>>,
 }
 
-pub(super) fn refused_and_appended(at: (usize, ReplicaKey), batch: &Batch) -> Violation {
+pub(super) fn false_refusal(node: usize, key: ReplicaKey, batch: &Batch) -> Violation {
     let text = format!("{batch:?} was appended, and its producer was told that it was not");
-    broken("refused", at.0, at.1, &text)
+    broken("refused", node, key, &text)
 }
 
 impl History {
@@ -44,7 +44,8 @@ impl History {
     /// log.
     pub(super) fn match_logs(
         &mut self,
-        (node, key): (usize, ReplicaKey),
+        node: usize,
+        key: ReplicaKey,
         log: &LogView,
         known: u64,
     ) -> Result<Vec<Batch>, Violation> {
@@ -53,7 +54,7 @@ impl History {
         let mut before = None;
         for batch in found.iter().copied() {
             if self.refused.contains(&batch.crc) {
-                return Err(refused_and_appended((node, key), &batch));
+                return Err(false_refusal(node, key, &batch));
             }
             let place = self.places.entry((batch.epoch, batch.base));
             let (there, theirs) = *place.or_insert((batch, before));
@@ -88,9 +89,11 @@ impl History {
     /// For a damaged leader, only the log's length is checked.
     pub(super) fn begin_epoch(
         &mut self,
-        (node, key): (usize, ReplicaKey),
+        node: usize,
+        key: ReplicaKey,
         mark: Mark,
-        (log, is_damaged): (&LogView, bool),
+        log: &LogView,
+        is_damaged: bool,
     ) -> Result<(), Violation> {
         let unclean = self.unclean.range(..=mark.epoch).next_back().copied();
         if unclean > self.settled {
@@ -129,26 +132,29 @@ impl History {
             return Ok(());
         }
         self.check_prefix((node, key), "loss", log, self.end)?;
-        self.check_acked((node, key), log)
+        self.check_acked(node, key, log)
     }
 
     pub(super) fn check_prefix(
         &self,
-        at: (usize, ReplicaKey),
+        node: usize,
+        key: ReplicaKey,
         rule: &'static str,
         log: &LogView,
         end: u64,
     ) -> Result<(), Violation> {
-        self.check_range(at, rule, log, (0, end))
+        self.check_range(node, key, rule, log, 0, end)
     }
 
     /// Checks that a log has the committed batches in this range, from its log start on.
     pub(super) fn check_range(
         &self,
-        (node, key): (usize, ReplicaKey),
+        node: usize,
+        key: ReplicaKey,
         rule: &'static str,
         log: &LogView,
-        (from, to): (u64, u64),
+        from: u64,
+        to: u64,
     ) -> Result<(), Violation> {
         let from = from.max(raw(log.log_start()));
         let own = batches(log, from, to).map_err(|error| broken("S4", node, key, &error))?;
@@ -169,7 +175,8 @@ impl History {
 
     pub(super) fn check_acked(
         &self,
-        (node, key): (usize, ReplicaKey),
+        node: usize,
+        key: ReplicaKey,
         log: &LogView,
     ) -> Result<(), Violation> {
         let start = raw(log.log_start());

@@ -28,7 +28,7 @@ impl World<'_> {
         // Drop the proposals that the metadata have already resolved. The replicas learn the result
         // from the metadata.
         let image = process.publisher.image();
-        let (standing, over): (Vec<_>, Vec<_>) = std::mem::take(&mut process.isr_waiting)
+        let (unresolved, over): (Vec<_>, Vec<_>) = std::mem::take(&mut process.isr_waiting)
             .into_iter()
             .partition(|(_, proposal)| alter_partition::stands(&image, me, proposal));
         for (_, proposal) in over {
@@ -36,14 +36,14 @@ impl World<'_> {
                 .replicas
                 .isr_answered(&proposal, IsrAnswer::Ambiguous);
         }
-        process.isr_waiting = standing.into_iter().collect();
-        let asked: Vec<IsrProposal> = process.isr_waiting.values().cloned().collect();
-        if asked.is_empty() {
+        process.isr_waiting = unresolved.into_iter().collect();
+        let proposals: Vec<IsrProposal> = process.isr_waiting.values().cloned().collect();
+        if proposals.is_empty() {
             return;
         }
-        let request = alter_partition::request(me, epoch, &asked);
+        let request = alter_partition::request(me, epoch, &proposals);
         let command: AlterPartition = altering((me, epoch), &request);
-        process.isr_call = Some((number, asked));
+        process.isr_call = Some((number, proposals));
         self.schedule_on(node, CALL_TIMEOUT, Event::IsrTimedOut(number));
         let to = self.quorum.leader.unwrap_or(node);
         let by = Caller::Broker {
@@ -63,11 +63,11 @@ impl World<'_> {
         let Some(process) = self.process(node) else {
             return;
         };
-        let Some((_, asked)) = process.isr_call.take() else {
+        let Some((_, proposals)) = process.isr_call.take() else {
             return;
         };
         if let Some(Outcome::AlterPartition(Ok(topics))) = outcome {
-            for proposal in asked {
+            for proposal in proposals {
                 let key = proposal.key;
                 let results = topics.iter().find(|(topic, _)| *topic == key.topic);
                 let result = results.and_then(|(_, partitions)| {

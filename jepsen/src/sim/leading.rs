@@ -52,7 +52,7 @@ pub(super) struct Leading {
 /// requests and responses.
 #[derive(Debug)]
 struct Streams {
-    asked: BTreeMap<ReplicaKey, Position>,
+    requested: BTreeMap<ReplicaKey, Position>,
     /// The position after the records that each stream has sent, or `None` if the stream has ended.
     sent: BTreeMap<i32, Option<Position>>,
 }
@@ -60,8 +60,8 @@ struct Streams {
 impl Streams {
     fn note(&mut self, key: ReplicaKey, fetched: &Fetched) {
         let id = fetched.data.stream.id;
-        let Some((Answer::Records { records, .. }, asked)) =
-            fetched.answer().zip(self.asked.get(&key))
+        let Some((Answer::Records { records, .. }, requested)) =
+            fetched.answer().zip(self.requested.get(&key))
         else {
             self.sent.insert(id, None);
             return;
@@ -73,22 +73,22 @@ impl Streams {
                 Some(Position {
                     offset,
                     last_epoch,
-                    ..*asked
+                    ..*requested
                 }),
             );
         }
     }
 
     fn positions(&self) -> BTreeMap<ReplicaKey, Position> {
-        let position = |asked: &Position| {
+        let position = |requested: &Position| {
             self.sent
-                .get(&asked.stream_id)
+                .get(&requested.stream_id)
                 .copied()
-                .unwrap_or(Some(*asked))
+                .unwrap_or(Some(*requested))
         };
-        self.asked
+        self.requested
             .iter()
-            .filter_map(|(key, asked)| Some((*key, position(asked)?)))
+            .filter_map(|(key, requested)| Some((*key, position(requested)?)))
             .collect()
     }
 }
@@ -134,7 +134,7 @@ impl Served {
             };
             let partition = PartitionIndex::from_wire(key.partition)?;
             let key = ReplicaKey { topic, partition };
-            Some((place, Target::find((process, &image), key, *ask, follower)))
+            Some((place, Target::find(process, &image, key, *ask, follower)))
         };
         let partitions = &mut session.partitions;
         let found = partitions.find(&viewpoint, find, |found| found.as_ref()?.1.replica.as_ref());
@@ -169,8 +169,8 @@ impl Served {
             .filter(|(key, _)| !skipped.contains(key))
             .filter_map(|(key, from)| {
                 // The replicas go by the metadata that they have applied.
-                let (here, follower) = ((process, &*process.seen), self.request.follower);
-                let target = Target::find(here, *key, ask_from(from), follower);
+                let follower = self.request.follower;
+                let target = Target::find(process, &process.seen, *key, ask_from(from), follower);
                 let is_led = matches!(**target.replica.as_ref()?.view(), View::Led(_));
                 is_led.then(|| (*key, target.read(0, 1)))
             })
@@ -207,7 +207,7 @@ impl World<'_> {
             }
         };
         if is_incremental && let Some(streams) = process.leading.streams.get_mut(&ask.session_id) {
-            streams.asked.clone_from(&request.all);
+            streams.requested.clone_from(&request.all);
         }
         process.replicas.heard_from(request.follower.id);
         if let Some(mut session) = visit.open() {
@@ -375,7 +375,7 @@ impl World<'_> {
                 .streams
                 .entry(session_id)
                 .or_insert_with(|| Streams {
-                    asked: served.request.all.clone(),
+                    requested: served.request.all.clone(),
                     sent: BTreeMap::new(),
                 });
             for (key, fetched) in &response.named {

@@ -57,8 +57,8 @@ impl World<'_> {
             self.scrub(node);
         }
         self.recover_partitions(node);
-        self.tell_homes(node);
-        self.lead_on(node);
+        self.report_directories(node);
+        self.reactivate_controller(node);
         // Catch up on entries that the quorum's leader has and this node has not received.
         if self.rng.chance(30) {
             self.schedule_on(node, 1, Event::Follow);
@@ -67,11 +67,11 @@ impl World<'_> {
 
     /// Reports the replicas' directories to the controller, repeatedly until the metadata show
     /// them.
-    pub(super) fn tell_homes(&mut self, node: usize) {
+    pub(super) fn report_directories(&mut self, node: usize) {
         let Some(process) = self.process(node) else {
             return;
         };
-        let homes = process.homes_to_tell();
+        let homes = process.directories_to_report();
         let Some(epoch) = process.epoch.filter(|_| !homes.is_empty()) else {
             return;
         };
@@ -96,7 +96,7 @@ impl World<'_> {
 
     /// Reactivates a controller whose leadership was in doubt, once it has a majority and has
     /// applied the whole log.
-    pub(super) fn lead_on(&mut self, node: usize) {
+    pub(super) fn reactivate_controller(&mut self, node: usize) {
         let all = self.quorum.len();
         if !self.leads_quorum(node) || !self.has_majority(node) || self.quorum.pending.is_some() {
             return;

@@ -292,11 +292,12 @@ impl Node {
     /// in the middle of a call.
     pub(super) fn has_failed(&self) -> bool {
         let process = self.process.as_ref();
-        process.is_some_and(|process| self.is_dark() || process.directory.failure().is_some())
+        process
+            .is_some_and(|process| self.has_lost_power() || process.directory.failure().is_some())
     }
 
     /// Whether the disk has lost power in the middle of this step.
-    pub(super) fn is_dark(&self) -> bool {
+    pub(super) fn has_lost_power(&self) -> bool {
         self.disk.counts().crashes > self.power_cuts
     }
 
@@ -365,7 +366,7 @@ impl Process {
 
     /// The directories to report to the controller, for the replicas that the metadata place
     /// elsewhere.
-    pub(super) fn homes_to_tell(&mut self) -> Vec<(ReplicaKey, DirectoryId)> {
+    pub(super) fn directories_to_report(&mut self) -> Vec<(ReplicaKey, DirectoryId)> {
         for key in self.replicas.in_doubt().take() {
             if let Some(home) = self.replicas.lies_in(key) {
                 self.reports.add(key, home);

@@ -261,7 +261,7 @@ impl World<'_> {
         .ok()?
         .pop()?;
         let (nonce, end) = (self.number(), offset(last.last + 1).get());
-        self.oracle.policy.uploads.insert(nonce, last);
+        self.oracle.outside.uploads.insert(nonce, last);
         let manifest = Some(ObjectRef {
             number: end,
             generation: 0,
@@ -284,7 +284,7 @@ impl World<'_> {
     /// Appends a batch to the source or deletes records there, whether or not the mirror keeps up.
     fn change_source(&mut self, key: ReplicaKey, work: Work) {
         let number = self.number();
-        let Some(source) = self.oracle.policy.sources.get_mut(&key) else {
+        let Some(source) = self.oracle.outside.sources.get_mut(&key) else {
             return;
         };
         if work == Work::Delete {
@@ -310,7 +310,7 @@ impl World<'_> {
     /// The mirror takes one step at a leader, even after the promotion.
     fn copy(&mut self, node: usize, replica: &Replica, led: &Led) -> Result<(), Violation> {
         let (key, leader_epoch) = (replica.key(), led.state.leader_epoch);
-        let source = self.oracle.policy.sources.get(&key);
+        let source = self.oracle.outside.sources.get(&key);
         let Some((step, kind)) = source.and_then(|it| next_step(it, led)) else {
             return Ok(());
         };

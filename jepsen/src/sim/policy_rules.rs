@@ -58,9 +58,11 @@ impl Outside {
     pub(super) fn check(
         &self,
         scene: &Scene<'_>,
-        (node, key): (usize, ReplicaKey),
+        node: usize,
+        key: ReplicaKey,
         now: Mark,
-        (log, is_readable): (&LogView, bool),
+        log: &LogView,
+        is_readable: bool,
     ) -> Result<(), Violation> {
         let bad = |rule, what: String| Err(broken(rule, node, key, &what));
         let read = |from, to| {
@@ -129,7 +131,8 @@ impl Oracle {
     /// Records and checks how a metadata entry has changed a topic's mirror or remote logs.
     pub(super) fn follow_policy(
         &mut self,
-        (before, after): (&MetadataImage, &MetadataImage),
+        before: &MetadataImage,
+        after: &MetadataImage,
         topic: &TopicImage,
         counts: &mut Counts,
     ) -> Result<(), Violation> {
@@ -176,7 +179,7 @@ impl Oracle {
                     ),
                 ));
             }
-            let source = self.policy.sources.entry(key).or_default();
+            let source = self.outside.sources.entry(key).or_default();
             if let Some(shared_end) = state
                 .reversal
                 .as_ref()

@@ -31,10 +31,10 @@ impl World<'_> {
             let mut others = partition.map(|it| it.replicas.clone()).unwrap_or_default();
             others.retain(|id| *id != broker(node));
             for need in replica.needs() {
-                if let Some(lender) = others.get(self.rng.index(others.len())) {
+                if let Some(donor) = others.get(self.rng.index(others.len())) {
                     self.send(&Message {
                         from: node,
-                        to: position(*lender),
+                        to: position(*donor),
                         body: Body::Borrow(key, need),
                     });
                 }
@@ -82,7 +82,7 @@ impl World<'_> {
         let mut is_whole = true;
         for replica in process.all_replicas().values() {
             match log_of(&replica.view()).map(|log| scrub(&log)) {
-                Some(Scrub::Intact) => is_whole &= has_no_trouble(replica),
+                Some(Scrub::Intact) => is_whole &= is_undamaged(replica),
                 Some(Scrub::Damaged) => {
                     self.counts.add("damage found by a scrub");
                     is_whole = false;
@@ -90,7 +90,7 @@ impl World<'_> {
                 Some(Scrub::Incomplete) | None => is_whole = false,
             }
         }
-        if is_whole && machine.is_injured() && self.has_got_over_damage(machine) {
+        if is_whole && machine.is_injured() && self.has_no_hidden_damage(machine) {
             self.tell(|| format!("{} is whole again", node + 1));
             self.counts.add("node whole again after damage");
             self.oracle.forget_marks(node);
@@ -102,7 +102,7 @@ impl World<'_> {
     }
 
     /// Whether a node whose logs pass a scrub has no damage left that the scrub could have missed.
-    fn has_got_over_damage(&self, machine: &Node) -> bool {
+    fn has_no_hidden_damage(&self, machine: &Node) -> bool {
         let image = self.quorum.image();
         let Some(process) = &machine.process else {
             return false;
@@ -200,7 +200,7 @@ fn scrub(log: &LogView) -> Scrub {
     }
 }
 
-fn has_no_trouble(replica: &Replica) -> bool {
+fn is_undamaged(replica: &Replica) -> bool {
     let condition = replica.condition();
     condition.is_some_and(|it| it.holes.is_empty() && !it.is_suspect && it.conflict.is_none())
 }

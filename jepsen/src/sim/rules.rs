@@ -19,7 +19,8 @@ use crate::decisions::state;
 /// R3: the high watermark does not advance while the ISR is below its minimum size.
 pub(super) fn check_minimum(
     scene: &Scene<'_>,
-    (node, key): (usize, ReplicaKey),
+    node: usize,
+    key: ReplicaKey,
     before: Mark,
     now: Mark,
 ) -> Result<(), Violation> {
@@ -132,7 +133,7 @@ pub(super) fn count_move(old: &PartitionImage, new: &PartitionImage, counts: &mu
 
 /// Whether one change may have let a replica into the ISR and elected it: at the end of a move, or in place of a damaged or
 /// sidelined leader.
-pub(super) fn may_let_in_and_elect(
+pub(super) fn may_elect_newcomer(
     images: [&MetadataImage; 2],
     old: &PartitionImage,
     new: &PartitionImage,
@@ -165,8 +166,8 @@ pub(super) fn eligible(partition: &PartitionImage) -> &[BrokerId] {
 }
 
 /// Describes a replica's role and offsets in a few words.
-pub(super) fn standing(view: &View) -> String {
-    let (part, epoch, high_watermark, log) = match view {
+pub(super) fn describe_replica(view: &View) -> String {
+    let (role, epoch, high_watermark, log) = match view {
         View::Led(led) => (
             "leads",
             led.state.leader_epoch,
@@ -181,7 +182,7 @@ pub(super) fn standing(view: &View) -> String {
         View::Refused(refusal) => return format!("refuses: {refusal}"),
     };
     format!(
-        "{part} in epoch {epoch}, log {}..{}, committed {high_watermark}, last epoch {}",
+        "{role} in epoch {epoch}, log {}..{}, committed {high_watermark}, last epoch {}",
         log.log_start(),
         log.log_end(),
         LeaderEpoch::to_wire(log.last_epoch()),
@@ -189,10 +190,7 @@ pub(super) fn standing(view: &View) -> String {
 }
 
 /// S2, S3: offsets and epochs rise.
-pub(super) fn check_order(
-    (node, key): (usize, ReplicaKey),
-    all: &[Batch],
-) -> Result<(), Violation> {
+pub(super) fn check_order(node: usize, key: ReplicaKey, all: &[Batch]) -> Result<(), Violation> {
     let pairs = all.iter().zip(all.iter().skip(1));
     for (one, next) in pairs {
         if next.base != one.last + 1 {
@@ -221,7 +219,9 @@ pub(super) fn check_recovered(
     left: &Left,
     history: Option<&History>,
     log: &LogView,
-    (mark, node, key): (Mark, usize, ReplicaKey),
+    mark: Mark,
+    node: usize,
+    key: ReplicaKey,
 ) -> Result<(), Violation> {
     // The log start is persisted with a delay, so it may have moved back.
     let start = raw(log.log_start()).max(left.start);
@@ -267,7 +267,9 @@ pub(super) fn check_recovered(
 /// S6 for a node with damage that spared its segments. Its logs are not read, so that the node has to find the damage itself.
 pub(super) fn check_recovered_length(
     left: &Left,
-    (mark, node, key): (Mark, usize, ReplicaKey),
+    mark: Mark,
+    node: usize,
+    key: ReplicaKey,
 ) -> Result<(), Violation> {
     let is_safe = |batch: &&Batch| left.is_whole || batch.last < left.synced;
     match left.batches.iter().take_while(is_safe).last() {

@@ -27,7 +27,7 @@ const PASSES_MAX: u32 = 1_000;
 pub(super) struct Writer {
     table: Table,
     /// The unanswered batch: its checksum, and when it was last sent.
-    out: Option<(u32, u64)>,
+    unanswered: Option<(u32, u64)>,
 }
 
 impl Default for Writer {
@@ -35,7 +35,7 @@ impl Default for Writer {
         let id = ProducerId::from_wire(PRODUCER).unwrap_or(ProducerId::ZERO);
         Self {
             table: Table::new(id, ProducerEpoch::ZERO, KEYS),
-            out: None,
+            unanswered: None,
         }
     }
 }
@@ -44,7 +44,7 @@ impl Writer {
     /// Handles an answer. A sequence error counts only from the current leader, because a deposed
     /// one may lack the previous batch.
     fn hear(&mut self, told: &Told, leads: bool) -> Result<(), Violation> {
-        if self.out.is_none_or(|(crc, _)| crc != told.crc) {
+        if self.unanswered.is_none_or(|(crc, _)| crc != told.crc) {
             return Ok(());
         }
         match told.answer {
@@ -56,14 +56,15 @@ impl Writer {
             // The producer will send the batch again.
             Answer::OutOfSequence | Answer::NotWritten | Answer::ReadOnly | Answer::Unclear => {}
         }
-        self.out = None;
+        self.unanswered = None;
         Ok(())
     }
 
     /// Checks that a log has the latest record of each key and the producer's last batch.
     pub(super) fn check(
         &self,
-        (node, key): (usize, ReplicaKey),
+        node: usize,
+        key: ReplicaKey,
         log: &LogView,
     ) -> Result<(), Violation> {
         let bytes = log_content::bytes(log).map_err(|error| broken("S4", node, key, &error))?;
@@ -108,7 +109,7 @@ impl World<'_> {
             return;
         };
         let is_patient = |(_, at): (u32, u64)| self.now < at + PATIENCE;
-        let waits = is_by_producer && self.oracle.writer.out.is_some_and(is_patient);
+        let waits = is_by_producer && self.oracle.writer.unanswered.is_some_and(is_patient);
         if waits || self.nodes.get(node).is_some_and(|node| node.is_paused) {
             return;
         }
@@ -117,15 +118,15 @@ impl World<'_> {
         let bytes = if is_by_producer {
             let writer = &mut self.oracle.writer;
             let bytes = writer.table.batch(wall, &mut rng).to_vec();
-            writer.out = Some((log_content::crc_of(&bytes), now));
+            writer.unanswered = Some((log_content::crc_of(&bytes), now));
             bytes
         } else {
-            table::by_another((&number.to_string(), KEYS), wall, &mut rng)
+            table::other_producers_batch(&number.to_string(), KEYS, wall, &mut rng)
         };
         let (deadline, ears) = (self.produce_deadline(), self.ears.clone());
         if let Some(replica) = self.process(node).and_then(|process| process.replica(key)) {
-            let batch = (BytesMut::from(&bytes[..]), 1);
-            client::produce(&replica, (node, &ears), batch, is_by_producer, deadline);
+            let batch = BytesMut::from(&bytes[..]);
+            client::produce(&replica, node, &ears, batch, 1, is_by_producer, deadline);
             self.touch(node);
         }
     }

@@ -44,7 +44,7 @@ pub(super) enum Event {
         key: ReplicaKey,
         to_all: bool,
     },
-    /// Drives the broker's lifecycle and its housekeeping.
+    /// Drives the broker's lifecycle and its periodic work.
     Tick,
     /// The I/O thread runs its pending work.
     Disk,
@@ -96,7 +96,7 @@ pub(super) struct World<'p> {
     pub(super) rng: Rng,
     pub(super) now: u64,
     queue: BTreeMap<(u64, u64), Due>,
-    numbers: u64,
+    last_number: u64,
     pub(super) clock: Arc<SimClock>,
     pub(super) wrong_config: NodeConfig,
     pub(super) config: NodeConfig,
@@ -132,7 +132,7 @@ pub(super) struct World<'p> {
     touched: BTreeSet<usize>,
     /// The steps of the history as text, if the caller asked for them.
     story: Option<Vec<String>>,
-    standings: BTreeMap<(usize, ReplicaKey), String>,
+    replica_descriptions: BTreeMap<(usize, ReplicaKey), String>,
 }
 
 impl<'p> World<'p> {
@@ -168,7 +168,7 @@ impl<'p> World<'p> {
             plan,
             now: 0,
             queue: BTreeMap::new(),
-            numbers: 0,
+            last_number: 0,
             clock: Arc::default(),
             wrong_config,
             settings: Settings::new(&config),
@@ -194,7 +194,7 @@ impl<'p> World<'p> {
             patches: Vec::new(),
             touched: BTreeSet::new(),
             story: None,
-            standings: BTreeMap::new(),
+            replica_descriptions: BTreeMap::new(),
             rng,
         })
     }
@@ -241,16 +241,16 @@ impl<'p> World<'p> {
             self.step()?;
         }
         self.heal()?;
-        self.come_together()?;
+        self.converge()?;
         if self.plan.shape.has_damage && !self.has_had_damage {
             self.damage_at_rest();
-            self.come_together()?;
+            self.converge()?;
         }
         self.quorum.check_replays()
     }
 
     /// Waits until the healed cluster is whole, and checks that every replica has everything.
-    fn come_together(&mut self) -> Result<(), Violation> {
+    fn converge(&mut self) -> Result<(), Violation> {
         let deadline = self.now + PATIENCE;
         let mut whole_since = None;
         let mut next_skip = self.now;
@@ -380,8 +380,8 @@ impl<'p> World<'p> {
     }
 
     pub(super) fn number(&mut self) -> u64 {
-        self.numbers += 1;
-        self.numbers
+        self.last_number += 1;
+        self.last_number
     }
 
     pub(super) fn mono(&self) -> MonoMillis {
@@ -505,10 +505,10 @@ impl<'p> World<'p> {
         let process = self.nodes.get(node).and_then(|node| node.process.as_ref());
         let replicas = process.map(Process::all_replicas).unwrap_or_default();
         for (key, replica) in replicas {
-            let now = super::rules::standing(&replica.view());
-            if self.standings.get(&(node, key)) != Some(&now) {
+            let now = super::rules::describe_replica(&replica.view());
+            if self.replica_descriptions.get(&(node, key)) != Some(&now) {
                 self.tell(|| format!("{} partition {}: {now}", node + 1, key.partition.get()));
-                self.standings.insert((node, key), now);
+                self.replica_descriptions.insert((node, key), now);
             }
         }
     }
@@ -534,7 +534,7 @@ impl<'p> World<'p> {
                     self.counts.add("produce refused by a mirrored log");
                 }
                 if matches!(told.answer, Answer::NotWritten | Answer::ReadOnly) {
-                    self.oracle.refused((told.node, told.key), told.crc)?;
+                    self.oracle.refused(told.node, told.key, told.crc)?;
                 }
                 continue;
             };
@@ -564,7 +564,7 @@ impl<'p> World<'p> {
                 min_insync: minimum(&self.plan.shape),
             };
             self.oracle
-                .acknowledged(&scene, (told.node, told.key), batch)?;
+                .acknowledged(&scene, told.node, told.key, batch)?;
         }
         Ok(())
     }
@@ -609,7 +609,8 @@ impl<'p> World<'p> {
         self.oracle.check_entry(
             &before,
             &scene,
-            (&entry, &fenced),
+            &entry,
+            &fenced,
             is_anybody_allowed,
             &mut self.counts,
         )?;
@@ -686,7 +687,7 @@ impl<'p> World<'p> {
     }
 
     /// Elects a new leader of the quorum if the current one has lacked a majority for too long.
-    pub(super) fn look_after_quorum(&mut self) -> Result<(), Violation> {
+    pub(super) fn maintain_quorum(&mut self) -> Result<(), Violation> {
         self.schedule(self.now + 25, None, Event::Quorum);
         let is_led = self.quorum.leader.is_some_and(|leader| {
             let boot = self.nodes.get(leader).map_or(0, |node| node.boot);

@@ -54,7 +54,7 @@ const EXPECTED: [ResponseError; 2] = [
 
 /// Why a request did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Trouble {
+pub(super) enum RequestError {
     #[error("not sent: {0}")]
     Unsent(String),
     #[error("no answer: {0}")]
@@ -63,7 +63,7 @@ pub(super) enum Trouble {
     Refused(ResponseError),
 }
 
-impl Trouble {
+impl RequestError {
     pub(super) fn is_fenced(&self) -> bool {
         matches!(self, Self::Refused(code) if FENCED.contains(code))
     }
@@ -174,12 +174,12 @@ impl Client {
     pub(super) async fn insist<R: Request>(
         &mut self,
         call: &Call<'_, R>,
-    ) -> Result<R::Response, Trouble> {
+    ) -> Result<R::Response, RequestError> {
         let until = Instant::now() + REPEATED_FOR;
         let mut pause = PAUSE_MIN;
         loop {
             match self.ask(call).await {
-                Err(trouble) if trouble.is_retriable() && Instant::now() < until => {}
+                Err(error) if error.is_retriable() && Instant::now() < until => {}
                 result => return result,
             }
             sleep(pause).await;
@@ -191,21 +191,21 @@ impl Client {
     pub(super) async fn ask<R: Request>(
         &mut self,
         call: &Call<'_, R>,
-    ) -> Result<R::Response, Trouble> {
+    ) -> Result<R::Response, RequestError> {
         let result = match self.find(call.to).await {
             Ok(node) => self.ask_node(node, call).await,
-            Err(trouble) => Err(Trouble::Unsent(trouble.to_string())),
+            Err(error) => Err(RequestError::Unsent(error.to_string())),
         };
-        if let Err(trouble) = &result {
-            self.unclear_count += u64::from(trouble.is_unclear());
+        if let Err(error) = &result {
+            self.unclear_count += u64::from(error.is_unclear());
             let is_busy = matches!(
-                trouble,
-                Trouble::Refused(
+                error,
+                RequestError::Refused(
                     ResponseError::ConcurrentTransactions | ResponseError::UnstableOffsetCommit
                 )
             );
             match (call.to, &mut self.coordinator) {
-                _ if is_busy || !trouble.is_retriable() => {}
+                _ if is_busy || !error.is_retriable() => {}
                 (Target::Leader(_), _) => self.run.doubt_leaders(),
                 (_, Some((_, is_believed))) => *is_believed = false,
                 (_, None) => {}
@@ -214,7 +214,7 @@ impl Client {
         result
     }
 
-    async fn find(&mut self, to: Target<'_>) -> Result<i32, Trouble> {
+    async fn find(&mut self, to: Target<'_>) -> Result<i32, RequestError> {
         let (key_type, key) = match to {
             Target::Leader(key) => return leader(&*self.run, key).map(|(node, _)| node),
             Target::GroupCoordinator(group) => (0, group),
@@ -239,7 +239,7 @@ impl Client {
         &mut self,
         node: i32,
         call: &Call<'_, R>,
-    ) -> Result<R::Response, Trouble> {
+    ) -> Result<R::Response, RequestError> {
         let run = Rc::clone(&self.run);
         let wrong = |what: &dyn std::fmt::Display| {
             let problem = format!(
@@ -248,7 +248,7 @@ impl Client {
                 call.version
             );
             run.problem(problem.clone());
-            Trouble::Unanswered(problem)
+            RequestError::Unanswered(problem)
         };
         self.correlation_id = self.correlation_id.wrapping_add(1) & i32::MAX;
         let frame = encode(&call.request, call.version, self.correlation_id)
@@ -264,7 +264,7 @@ impl Client {
         let answer = timeout(call.within, exchange(&mut stream, &frame)).await;
         producing(false);
         let answer = answer.unwrap_or_else(|late| Err(late.into()));
-        let answer = answer.map_err(|error| Trouble::Unanswered(error.to_string()))?;
+        let answer = answer.map_err(|error| RequestError::Unanswered(error.to_string()))?;
         let response = decode::<R>(call.version, self.correlation_id, answer)
             .map_err(|error| wrong(&error))?;
         self.connections.insert(node, stream);
@@ -272,20 +272,20 @@ impl Client {
         let Some(code) = ResponseError::try_from_code(code) else {
             return Ok(response);
         };
-        let trouble = Trouble::Refused(code);
-        if !(trouble.is_retriable()
-            || trouble.is_fenced()
-            || trouble.is_stale_member()
+        let refusal = RequestError::Refused(code);
+        if !(refusal.is_retriable()
+            || refusal.is_fenced()
+            || refusal.is_stale_member()
             || EXPECTED.contains(&code))
         {
             wrong(&code);
         }
-        Err(trouble)
+        Err(refusal)
     }
 
     /// Takes the connection to a node. A connection that is known to be closed is replaced, because
     /// a request on it would have an unknown outcome although no node received it.
-    async fn connection(&mut self, node: i32) -> Result<Link, Trouble> {
+    async fn connection(&mut self, node: i32) -> Result<Link, RequestError> {
         if let Some(mut open) = self.connections.remove(&node)
             && link::is_open(&mut open)
         {
@@ -296,7 +296,7 @@ impl Client {
             link::connect(address, CONNECT_WITHIN).await
         };
         let connected = connecting.await;
-        connected.map_err(|error| Trouble::Unsent(format!("connect to node {node}: {error}")))
+        connected.map_err(|error| RequestError::Unsent(format!("connect to node {node}: {error}")))
     }
 }
 
@@ -311,9 +311,9 @@ async fn exchange(stream: &mut Link, frame: &[u8]) -> io::Result<Bytes> {
 }
 
 /// A key's leader and leader epoch.
-pub(super) fn leader(run: &dyn Run, key: Key) -> Result<(i32, i32), Trouble> {
+pub(super) fn leader(run: &dyn Run, key: Key) -> Result<(i32, i32), RequestError> {
     run.leader(key)
-        .ok_or_else(|| Trouble::Unsent("no leader is known".to_owned()))
+        .ok_or_else(|| RequestError::Unsent("no leader is known".to_owned()))
 }
 
 /// The first code that is an error, or else 0. Returns `None` if there are no codes.
@@ -343,17 +343,17 @@ mod tests {
     #[test]
     fn only_what_proves_that_nothing_was_done_is_clear() {
         let clear = [
-            Trouble::Unsent(String::new()),
-            Trouble::Refused(ResponseError::ConcurrentTransactions),
-            Trouble::Refused(ResponseError::ProducerFenced),
+            RequestError::Unsent(String::new()),
+            RequestError::Refused(ResponseError::ConcurrentTransactions),
+            RequestError::Refused(ResponseError::ProducerFenced),
         ];
         let unclear = [
-            Trouble::Unanswered(String::new()),
-            Trouble::Refused(ResponseError::NotCoordinator),
-            Trouble::Refused(ResponseError::CoordinatorNotAvailable),
-            Trouble::Refused(ResponseError::UnknownServerError),
+            RequestError::Unanswered(String::new()),
+            RequestError::Refused(ResponseError::NotCoordinator),
+            RequestError::Refused(ResponseError::CoordinatorNotAvailable),
+            RequestError::Refused(ResponseError::UnknownServerError),
         ];
-        assert!(!clear.iter().any(Trouble::is_unclear));
-        assert!(unclear.iter().all(Trouble::is_unclear));
+        assert!(!clear.iter().any(RequestError::is_unclear));
+        assert!(unclear.iter().all(RequestError::is_unclear));
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::client::{PAUSE_MAX, Trouble};
+use super::client::{PAUSE_MAX, RequestError};
 use super::member::{Assignor, Member, SESSION};
 use super::process::{Positions, Process};
 use super::producer::{Plan, Producer};
@@ -119,7 +119,7 @@ impl Worker {
 
     /// Keeps the membership up to date, and loads the group's offsets if the worker has no
     /// positions.
-    async fn find_positions(&mut self) -> Result<(), Trouble> {
+    async fn find_positions(&mut self) -> Result<(), RequestError> {
         let Some(member) = &mut self.member else {
             return Ok(());
         };
@@ -203,7 +203,7 @@ impl Worker {
         };
         let work = work.await;
         let (kind, notes) = self.producer.finish(work).await;
-        self.process.complete(sends(batches, &bases), (kind, notes));
+        self.process.complete(sends(batches, &bases), kind, notes);
         if let (Plan::Abandon, Some(member)) = (plan, &mut self.member) {
             member.vanish();
         }

@@ -22,7 +22,7 @@ use kafka_protocol::protocol::{Decodable as _, Encodable};
 use tokio::time::Instant;
 
 use super::Run;
-use super::client::{Call, Client, Target, Trouble, first_error, key_of, millis, partition};
+use super::client::{Call, Client, RequestError, Target, first_error, key_of, millis, partition};
 use super::process::Positions;
 use crate::frames::text;
 use crate::history::Key;
@@ -83,7 +83,7 @@ impl Member {
 
     /// Joins, or sends a heartbeat if one is due. Returns whether the member may have lost or
     /// gained keys.
-    pub(super) async fn keep_up(&mut self) -> Result<bool, Trouble> {
+    pub(super) async fn keep_up(&mut self) -> Result<bool, RequestError> {
         if self.generation != JOINING && Instant::now() < self.heartbeat_due {
             return Ok(false);
         }
@@ -94,10 +94,10 @@ impl Member {
         };
         match &has_changed {
             Ok(_) => self.heartbeat_due = Instant::now() + HEARTBEAT_EVERY,
-            Err(Trouble::Refused(
+            Err(RequestError::Refused(
                 ResponseError::RebalanceInProgress | ResponseError::IllegalGeneration,
             )) => self.generation = JOINING,
-            Err(trouble) if trouble.is_stale_member() => self.vanish(),
+            Err(error) if error.is_stale_member() => self.vanish(),
             Err(_) => {}
         }
         has_changed
@@ -137,7 +137,7 @@ impl Member {
 
     /// Fetches the group's committed offsets for these keys. The request is refused while an open
     /// transaction may still change them (KIP-447).
-    pub(super) async fn committed(&mut self, keys: &[Key]) -> Result<Positions, Trouble> {
+    pub(super) async fn committed(&mut self, keys: &[Key]) -> Result<Positions, RequestError> {
         let topic = OffsetFetchRequestTopic::default()
             .with_name(self.client.topic())
             .with_partition_indexes(keys.iter().copied().map(partition).collect());
@@ -172,7 +172,7 @@ impl Member {
         Ok(positions.collect())
     }
 
-    async fn reconcile(&mut self) -> Result<bool, Trouble> {
+    async fn reconcile(&mut self) -> Result<bool, RequestError> {
         if self.id.is_empty() {
             self.id = format!("member-{}", self.client.run.next_value().0);
         }
@@ -203,7 +203,7 @@ impl Member {
         Ok(before.0 != self.generation || before.1 != self.assigned)
     }
 
-    async fn heartbeat(&mut self) -> Result<(), Trouble> {
+    async fn heartbeat(&mut self) -> Result<(), RequestError> {
         let request = HeartbeatRequest::default()
             .with_group_id(text(&self.group).into())
             .with_member_id(text(&self.id))
@@ -214,7 +214,7 @@ impl Member {
         self.client.ask(&call).await.map(drop)
     }
 
-    async fn join(&mut self) -> Result<(), Trouble> {
+    async fn join(&mut self) -> Result<(), RequestError> {
         let name = if self.assignor == Assignor::Range {
             "range"
         } else {
@@ -263,7 +263,7 @@ impl Member {
         let version = told.try_get_i16().map_err(anyhow::Error::from);
         let assignment =
             version.and_then(|version| ConsumerProtocolAssignment::decode(&mut told, version));
-        let assignment = assignment.map_err(|error| Trouble::Unanswered(error.to_string()))?;
+        let assignment = assignment.map_err(|error| RequestError::Unanswered(error.to_string()))?;
         let topics = assignment.assigned_partitions.into_iter();
         self.assigned = topics.flat_map(|topic| topic.partitions).collect();
         self.generation = joined.generation_id;
@@ -284,10 +284,10 @@ impl Member {
 }
 
 /// Encodes a subscription or an assignment in version 0, prefixed with that version number.
-fn embed(message: &impl Encodable) -> Result<Bytes, Trouble> {
+fn embed(message: &impl Encodable) -> Result<Bytes, RequestError> {
     let mut bytes = Vec::new();
     bytes.put_i16(0);
     let encoded = message.encode(&mut bytes, 0);
-    encoded.map_err(|error| Trouble::Unsent(error.to_string()))?;
+    encoded.map_err(|error| RequestError::Unsent(error.to_string()))?;
     Ok(bytes.into())
 }

@@ -105,7 +105,7 @@ impl Worker {
             self.process.positions = positions;
         }
         self.process
-            .complete(Action::MicroOps(Verb::Txn, parts), (kind, notes));
+            .complete(Action::MicroOps(Verb::Txn, parts), kind, notes);
         kind == Kind::Ok
     }
 }

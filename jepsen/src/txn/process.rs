@@ -14,7 +14,7 @@ use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use tokio::time::{Instant, sleep};
 
 use super::client::{
-    Call, Client, PAUSE_MAX, Target, Trouble, first_error, key_of, leader, millis, partition,
+    Call, Client, PAUSE_MAX, RequestError, Target, first_error, key_of, leader, millis, partition,
 };
 use super::{Run, Thread, records};
 use crate::history::{Action, Key, Kind, MicroOp, Note, Offset, Record, Verb};
@@ -64,7 +64,7 @@ impl Process {
 
     /// Records the end of an operation. If that ends the process, the next process continues at the
     /// same positions.
-    pub(super) fn complete(&mut self, action: Action, (kind, notes): (Kind, Vec<Note>)) {
+    pub(super) fn complete(&mut self, action: Action, kind: Kind, notes: Vec<Note>) {
         self.run().record(self.number, kind, action, notes);
         if kind == Kind::Info {
             self.number += self.stride;
@@ -99,7 +99,8 @@ impl Process {
         if polled.is_ok() {
             self.positions = positions;
         }
-        self.complete(action(polled.clone().ok()), ending(&polled));
+        let (kind, notes) = ending(&polled);
+        self.complete(action(polled.clone().ok()), kind, notes);
         polled.ok()
     }
 
@@ -108,7 +109,7 @@ impl Process {
         &mut self,
         key: Key,
         positions: &mut Positions,
-    ) -> Result<Polled, Trouble> {
+    ) -> Result<Polled, RequestError> {
         let (node, _) = leader(self.run(), key)?;
         let led = positions.iter().filter_map(|(key, position)| {
             let (_, epoch) = self
@@ -181,7 +182,8 @@ impl Process {
             })
         };
         let look = look.await;
-        self.complete(Look::action(look.clone().ok()), ending(&look));
+        let (kind, notes) = ending(&look);
+        self.complete(Look::action(look.clone().ok()), kind, notes);
         look.ok()
     }
 
@@ -190,7 +192,7 @@ impl Process {
         key: Key,
         epoch: i32,
         isolation_level: i8,
-    ) -> Result<Offset, Trouble> {
+    ) -> Result<Offset, RequestError> {
         let partition = ListOffsetsPartition::default()
             .with_partition_index(partition(key))
             .with_current_leader_epoch(epoch)
@@ -254,9 +256,9 @@ impl Process {
 }
 
 /// The outcome of an operation that only reads.
-fn ending<T>(result: &Result<T, Trouble>) -> (Kind, Vec<Note>) {
+fn ending<T>(result: &Result<T, RequestError>) -> (Kind, Vec<Note>) {
     match result {
         Ok(_) => (Kind::Ok, Vec::new()),
-        Err(trouble) => (Kind::Fail, vec![trouble.note()]),
+        Err(error) => (Kind::Fail, vec![error.note()]),
     }
 }

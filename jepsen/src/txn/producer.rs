@@ -23,9 +23,10 @@ use kafka_protocol::messages::{
 };
 use tokio::time::sleep;
 
-use super::client::{Call, Client, Target, Trouble, first_error, millis, partition};
+use super::client::{Call, Client, RequestError, Target, first_error, millis, partition};
 use super::member::Member;
-use super::{Run, Thread, records};
+use super::records::{self, Identity};
+use super::{Run, Thread};
 use crate::frames::text;
 use crate::history::{Key, Kind, Note, Offset, Value};
 use crate::rng::Rng;
@@ -41,7 +42,7 @@ const UNTRIED_PERCENT: u64 = 15;
 /// How long a node may hold a produce request.
 const PRODUCE_HELD: Duration = Duration::from_secs(1);
 /// The producer id and epoch of a producer that has none.
-const NOBODY: (i64, i16) = (-1, -1);
+const NOBODY: Identity = Identity { id: -1, epoch: -1 };
 
 /// The intended fate of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +66,7 @@ pub(super) struct Producer {
     /// How many transactional ids it has abandoned.
     abandoned_count: u64,
     /// Its producer id and epoch.
-    identity: (i64, i16),
+    identity: Identity,
     /// The timeout of its epoch; none if it needs a new epoch.
     timeout: Option<Duration>,
     sequences: BTreeMap<Key, i32>,
@@ -129,7 +130,7 @@ impl Producer {
     }
 
     /// Gets ready for a transaction.
-    pub(super) async fn begin(&mut self, plan: Plan) -> Result<(), Trouble> {
+    pub(super) async fn begin(&mut self, plan: Plan) -> Result<(), RequestError> {
         let timeout = match plan {
             Plan::Oversleep | Plan::Abandon => SHORT_TIMEOUT,
             Plan::Commit | Plan::Abort | Plan::Fence => TIMEOUT,
@@ -140,7 +141,7 @@ impl Producer {
             // refused.
             let known = std::mem::replace(&mut self.identity, NOBODY);
             self.identity = match self.init(known, timeout).await {
-                Err(trouble) if trouble.is_fenced() => self.init(NOBODY, timeout).await?,
+                Err(error) if error.is_fenced() => self.init(NOBODY, timeout).await?,
                 identity => identity?,
             };
             self.timeout = Some(timeout);
@@ -154,15 +155,15 @@ impl Producer {
 
     async fn init(
         &mut self,
-        (producer_id, epoch): (i64, i16),
+        identity: Identity,
         timeout: Duration,
-    ) -> Result<(i64, i16), Trouble> {
+    ) -> Result<Identity, RequestError> {
         let id = self.id();
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(text(&id).into()))
             .with_transaction_timeout_ms(millis(timeout))
-            .with_producer_id(producer_id.into())
-            .with_producer_epoch(epoch);
+            .with_producer_id(identity.id.into())
+            .with_producer_epoch(identity.epoch);
         let call = Call::new(
             Target::TransactionCoordinator(&id),
             self.speaks(4, 5),
@@ -170,11 +171,18 @@ impl Producer {
             |told| Some(told.error_code),
         );
         let told = self.client.insist(&call).await?;
-        Ok((told.producer_id.0, told.producer_epoch))
+        Ok(Identity {
+            id: told.producer_id.0,
+            epoch: told.producer_epoch,
+        })
     }
 
     /// Sends one batch, and returns the offset of its first value.
-    pub(super) async fn send(&mut self, key: Key, values: &[Value]) -> Result<Offset, Trouble> {
+    pub(super) async fn send(
+        &mut self,
+        key: Key,
+        values: &[Value],
+    ) -> Result<Offset, RequestError> {
         if self.version == TransactionVersion::One && self.added.insert(key) {
             self.add_partition(key).await?;
         }
@@ -217,20 +225,20 @@ impl Producer {
         Ok(Offset(base))
     }
 
-    fn wrong(&self, problem: String) -> Trouble {
+    fn wrong(&self, problem: String) -> RequestError {
         self.client.run.problem(problem.clone());
-        Trouble::Unanswered(problem)
+        RequestError::Unanswered(problem)
     }
 
-    async fn add_partition(&mut self, key: Key) -> Result<(), Trouble> {
+    async fn add_partition(&mut self, key: Key) -> Result<(), RequestError> {
         let id = self.id();
         let topic = AddPartitionsToTxnTopic::default()
             .with_name(self.client.topic())
             .with_partitions(vec![partition(key)]);
         let request = AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(text(&id).into())
-            .with_v3_and_below_producer_id(self.identity.0.into())
-            .with_v3_and_below_producer_epoch(self.identity.1)
+            .with_v3_and_below_producer_id(self.identity.id.into())
+            .with_v3_and_below_producer_epoch(self.identity.epoch)
             .with_v3_and_below_topics(vec![topic]);
         let call = Call::new(Target::TransactionCoordinator(&id), 3, request, |told| {
             let topic = told.results_by_topic_v3_and_below.first()?;
@@ -244,13 +252,13 @@ impl Producer {
         &mut self,
         member: &mut Member,
         consumed: Vec<Consumed>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), RequestError> {
         let id = self.id();
         if self.version == TransactionVersion::One {
             let request = AddOffsetsToTxnRequest::default()
                 .with_transactional_id(text(&id).into())
-                .with_producer_id(self.identity.0.into())
-                .with_producer_epoch(self.identity.1)
+                .with_producer_id(self.identity.id.into())
+                .with_producer_epoch(self.identity.epoch)
                 .with_group_id(text(&member.group).into());
             let call = Call::new(Target::TransactionCoordinator(&id), 3, request, |told| {
                 Some(told.error_code)
@@ -267,8 +275,8 @@ impl Producer {
             .with_partitions(consumed.iter().map(offset).collect());
         let request = TxnOffsetCommitRequest::default()
             .with_transactional_id(text(&id).into())
-            .with_producer_id(self.identity.0.into())
-            .with_producer_epoch(self.identity.1)
+            .with_producer_id(self.identity.id.into())
+            .with_producer_epoch(self.identity.epoch)
             .with_group_id(text(&member.group).into())
             .with_member_id(text(&member.id))
             .with_generation_id(member.generation)
@@ -296,7 +304,7 @@ impl Producer {
 
     /// Disturbs the transaction as its plan says. The transaction must already have sent something.
     /// Only the first call has an effect.
-    pub(super) async fn disturb(&mut self) -> Result<(), Trouble> {
+    pub(super) async fn disturb(&mut self) -> Result<(), RequestError> {
         match self.plan {
             _ if self.disturbance.is_some() => {}
             Plan::Fence => {
@@ -315,26 +323,26 @@ impl Producer {
 
     /// Ends the transaction as planned if its work has succeeded, and aborts it otherwise. Returns
     /// the outcome of its operation.
-    pub(super) async fn finish(&mut self, work: Result<(), Trouble>) -> (Kind, Vec<Note>) {
+    pub(super) async fn finish(&mut self, work: Result<(), RequestError>) -> (Kind, Vec<Note>) {
         let work = match work {
             Ok(()) => self.disturb().await,
             failed => failed,
         };
         let mut commit_asked = None;
-        let (end, trouble) = match (work, self.plan) {
+        let (end, error) = match (work, self.plan) {
             (work, Plan::Abandon) => (End::Abandoned, work.err()),
             (Ok(()), Plan::Abort) => match self.end(false).await {
                 Ok(()) => (End::Aborted, None),
-                Err(trouble) => (End::GivenUp, Some(trouble)),
+                Err(error) => (End::GivenUp, Some(error)),
             },
             (Ok(()), _) => {
                 commit_asked = Some(self.client.run.next_index());
                 self.commit().await
             }
-            (Err(trouble), _) => {
+            (Err(error), _) => {
                 // If this fails too, the next epoch aborts it.
                 let _ = self.end(false).await;
-                (end_by(&trouble), Some(trouble))
+                (end_by(&error), Some(error))
             }
         };
         let is_in_doubt = self.version == TransactionVersion::One && self.client.unclear_count > 0;
@@ -358,7 +366,7 @@ impl Producer {
             consumed: std::mem::take(&mut self.consumed),
         };
         let mut notes = account.notes();
-        notes.extend(trouble.as_ref().map(Trouble::note));
+        notes.extend(error.as_ref().map(RequestError::note));
         let kind = match end {
             End::Committed => Kind::Ok,
             End::Unclear => Kind::Info,
@@ -367,9 +375,9 @@ impl Producer {
         (kind, notes)
     }
 
-    async fn commit(&mut self) -> (End, Option<Trouble>) {
+    async fn commit(&mut self) -> (End, Option<RequestError>) {
         let before = self.client.unclear_count;
-        let Err(trouble) = self.end(true).await else {
+        let Err(error) = self.end(true).await else {
             return (End::Committed, None);
         };
         // If an earlier attempt may have committed, the refusal of a later attempt proves nothing.
@@ -377,24 +385,26 @@ impl Producer {
         // These two errors say only that the transaction cannot commit in its current state. A
         // successful abort proves that it has not committed.
         let needs_abort = matches!(
-            trouble,
-            Trouble::Refused(ResponseError::InvalidTxnState | ResponseError::TransactionAbortable)
+            error,
+            RequestError::Refused(
+                ResponseError::InvalidTxnState | ResponseError::TransactionAbortable
+            )
         );
         let is_failed = is_clear && (!needs_abort || self.end(false).await.is_ok());
         let end = if is_failed {
-            end_by(&trouble)
+            end_by(&error)
         } else {
             End::Unclear
         };
-        (end, Some(trouble))
+        (end, Some(error))
     }
 
-    async fn end(&mut self, commits: bool) -> Result<(), Trouble> {
+    async fn end(&mut self, commits: bool) -> Result<(), RequestError> {
         let id = self.id();
         let request = EndTxnRequest::default()
             .with_transactional_id(text(&id).into())
-            .with_producer_id(self.identity.0.into())
-            .with_producer_epoch(self.identity.1)
+            .with_producer_id(self.identity.id.into())
+            .with_producer_epoch(self.identity.epoch)
             .with_committed(commits);
         let call = Call::new(
             Target::TransactionCoordinator(&id),
@@ -404,7 +414,10 @@ impl Producer {
         );
         let told = self.client.insist(&call).await?;
         if self.version == TransactionVersion::Two {
-            self.identity = (told.producer_id.0, told.producer_epoch);
+            self.identity = Identity {
+                id: told.producer_id.0,
+                epoch: told.producer_epoch,
+            };
             self.sequences.clear();
         }
         Ok(())
@@ -412,10 +425,10 @@ impl Producer {
 }
 
 /// The end of a transaction that this error has prevented from committing.
-fn end_by(trouble: &Trouble) -> End {
-    if trouble.is_fenced() {
+fn end_by(error: &RequestError) -> End {
+    if error.is_fenced() {
         End::Refused
-    } else if trouble.is_stale_member() {
+    } else if error.is_stale_member() {
         End::StaleMember
     } else {
         End::GivenUp

@@ -14,16 +14,23 @@ use crate::history::{Offset, Record, Value};
 
 const RECORDS_BYTES_MAX: usize = 1 << 20;
 
+/// A producer id with its epoch, as they are on the wire.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Identity {
+    pub(super) id: i64,
+    pub(super) epoch: i16,
+}
+
 /// A transactional batch of a producer id and epoch.
 pub(super) fn batch(
     values: &[Value],
-    (id, epoch): (i64, i16),
+    identity: Identity,
     sequence: i32,
     timestamp: WallMillis,
 ) -> Result<Vec<u8>> {
     let stamp = ProducerStamp {
-        id: ProducerId::from_wire(id).context("a negative producer id")?,
-        epoch: ProducerEpoch::from_wire(epoch).context("a negative producer epoch")?,
+        id: ProducerId::from_wire(identity.id).context("a negative producer id")?,
+        epoch: ProducerEpoch::from_wire(identity.epoch).context("a negative producer epoch")?,
         base_sequence: Sequence::from_wire(sequence),
     };
     let mut builder = BatchBuilder::new().producer(stamp).transactional(true);
@@ -121,7 +128,13 @@ mod tests {
         let mut log = Vec::new();
         for (offset, (id, entry)) in (0..).zip(entries) {
             let mut bytes = match *entry {
-                Ok(value) => batch(&[Value(value)], (*id, 0), 0, WallMillis::ZERO).unwrap(),
+                Ok(value) => batch(
+                    &[Value(value)],
+                    Identity { id: *id, epoch: 0 },
+                    0,
+                    WallMillis::ZERO,
+                )
+                .unwrap(),
                 Err(kind) => marker(*id, kind == 1),
             };
             let offset = ottla_storage::Offset::from_wire(offset).unwrap();

@@ -83,7 +83,7 @@ pub(super) fn find(
     }
     for looks in by_key.values_mut() {
         found.extend(nonmonotonic(looks));
-        keep_the_rises(looks);
+        retain_rises(looks);
     }
     for (attempt, account) in facts.attempts.iter().zip(accounts) {
         let commit = account.as_ref().and_then(|account| account.commit_asked);
@@ -143,7 +143,7 @@ fn nonmonotonic(looks: &[Timed]) -> Vec<Anomaly> {
 
 /// Keeps only the looks that reported a higher last stable offset than all that ended before them,
 /// in the order of their ends.
-fn keep_the_rises(looks: &mut Vec<Timed>) {
+fn retain_rises(looks: &mut Vec<Timed>) {
     looks.sort_unstable_by_key(|timed| timed.ended);
     looks.dedup_by(|later, kept| later.look.stable <= kept.look.stable);
 }

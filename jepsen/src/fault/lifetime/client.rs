@@ -57,7 +57,7 @@ pub(super) struct Client {
     login: Option<Login>,
     connections: BTreeMap<i32, TcpStream>,
     topics: BTreeMap<Topic, MetadataResponseTopic>,
-    turn: usize,
+    rotation: usize,
 }
 
 impl Client {
@@ -67,7 +67,7 @@ impl Client {
             login,
             connections: BTreeMap::new(),
             topics: BTreeMap::new(),
-            turn: 0,
+            rotation: 0,
         }
     }
 
@@ -110,11 +110,11 @@ impl Client {
     }
 
     pub(super) fn next_node(&mut self) -> i32 {
-        self.turn += 1;
+        self.rotation += 1;
         self.addresses
             .keys()
             .cycle()
-            .nth(self.turn % self.addresses.len())
+            .nth(self.rotation % self.addresses.len())
             .copied()
             .unwrap_or(-1)
     }
@@ -174,7 +174,8 @@ impl Client {
     pub(super) fn produce(
         &mut self,
         node: i32,
-        (topic, id): (Topic, Uuid),
+        topic: Topic,
+        id: Uuid,
         partition: i32,
         records: &[Record],
         producer: Option<Producer>,

@@ -56,7 +56,7 @@ impl Writer {
                 })
                 .collect();
             drop(ledger);
-            let mut offset = client.produce(node, (topic, id), partition, &records, producer)?;
+            let mut offset = client.produce(node, topic, id, partition, &records, producer)?;
             for record in &records {
                 self.ledger.lock().acknowledge(record.id, offset);
                 offset += 1;

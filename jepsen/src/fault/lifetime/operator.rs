@@ -243,7 +243,7 @@ impl<'a> Operator<'a> {
             Kind::JoinNode => self.join_node(),
             Kind::RemoveNode => self.remove_node(),
             Kind::Upgrade => self.upgrade(),
-            Kind::ReadOnly => self.make_read_only_for_a_while(),
+            Kind::ReadOnly => self.exercise_read_only(),
             Kind::ChangeAcls => self.change_acls(),
             Kind::ChangeUser => self.change_user(),
             Kind::DeleteUser => self.delete_user(),

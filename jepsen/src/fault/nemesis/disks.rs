@@ -8,10 +8,10 @@ use ottla::wire::messages::describe_logs::DescribeLogsRequest;
 use ottla::wire::messages::repair_logs::RepairLogsRequest;
 use tokio::time::sleep;
 
-use super::{LOOK_EVERY, Nemesis, look_after, numbers};
-use crate::fault::outcome::Trouble;
+use super::{LOOK_EVERY, Nemesis, numbers, supervise_nodes};
+use crate::fault::outcome::OperationError;
 use crate::fault::plan::Who;
-use crate::fault::run::{not_whole, patience};
+use crate::fault::run::{patience, unrecovered_problem};
 use crate::fault::scenario::met;
 use crate::fault::shared::TOPIC;
 use crate::fault::topic::{ANSWER_WITHIN, accepted};
@@ -49,7 +49,7 @@ impl Nemesis {
         loop {
             let whole = self.shared.become_whole(self.replication, within).await;
             if whole.is_none() {
-                self.shared.problem(not_whole());
+                self.shared.problem(unrecovered_problem());
                 break;
             }
             let outcome = self.scrub(id, until).await;
@@ -59,7 +59,7 @@ impl Nemesis {
             }
             if clock::uptime() > until {
                 let why = outcome.map_or_else(
-                    |trouble| trouble.to_string(),
+                    |error| error.to_string(),
                     |_| "no scrub finds all its logs intact".to_owned(),
                 );
                 self.shared
@@ -68,27 +68,29 @@ impl Nemesis {
             }
         }
         // The log lines about this damage have to be read while they are still expected.
-        look_after(&self.shared, &self.cluster)?;
+        supervise_nodes(&self.shared, &self.cluster)?;
         self.cluster.borrow_mut().damaged = None;
         Ok(())
     }
 
     /// Runs one scrub. Returns whether it has read every log of the node in time and has found them all intact.
-    async fn scrub(&self, id: i32, until: Duration) -> Result<bool, Trouble> {
+    async fn scrub(&self, id: i32, until: Duration) -> Result<bool, OperationError> {
         let start = RepairLogsRequest {
             topics: None,
             ..RepairLogsRequest::default()
         };
         let answer = self.shared.ask(id, &start, ANSWER_WITHIN).await?;
-        accepted(Some(answer.decode().map_err(Trouble::Call)?.error_code))?;
-        let troubled = DescribeLogsRequest {
+        accepted(Some(
+            answer.decode().map_err(OperationError::Call)?.error_code,
+        ))?;
+        let describe = DescribeLogsRequest {
             topics: None,
             open: false,
         };
         while clock::uptime() <= until {
             sleep(LOOK_EVERY).await;
-            let answer = self.shared.ask(id, &troubled, ANSWER_WITHIN).await?;
-            let response = answer.decode().map_err(Trouble::Call)?;
+            let answer = self.shared.ask(id, &describe, ANSWER_WITHIN).await?;
+            let response = answer.decode().map_err(OperationError::Call)?;
             accepted(Some(response.error_code))?;
             let pass = &response.requested_scrub;
             if !pass.is_running {

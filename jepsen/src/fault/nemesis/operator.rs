@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::{LOOK_EVERY, Nemesis, numbers, stop};
 use crate::fault::plan::{Build, Who};
-use crate::fault::run::{RECOVER_WITHIN, not_whole, patience};
+use crate::fault::run::{RECOVER_WITHIN, patience, unrecovered_problem};
 use crate::fault::scenario::met;
 use crate::fault::shared::TOPIC;
 use crate::history::Datum;
@@ -195,7 +195,7 @@ impl Nemesis {
         let whole = self.shared.become_whole(self.replication, RECOVER_WITHIN);
         let has_failed = !self.shared.problems.borrow().is_empty();
         if !has_failed && whole.await.is_none() {
-            self.shared.problem(not_whole());
+            self.shared.problem(unrecovered_problem());
         }
         Ok(())
     }
@@ -207,9 +207,9 @@ impl Nemesis {
         request: impl AsyncFn() -> Result<(), E>,
     ) -> bool {
         let until = clock::uptime() + patience(&self.shared);
-        while let Err(trouble) = request().await {
+        while let Err(error) = request().await {
             if clock::uptime() > until {
-                self.shared.problem(format!("{problem}: {trouble}"));
+                self.shared.problem(format!("{problem}: {error}"));
                 return false;
             }
             sleep(LOOK_EVERY).await;

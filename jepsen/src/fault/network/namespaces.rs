@@ -38,8 +38,8 @@ pub(super) struct Namespaces {
     nodes: Vec<i32>,
     /// Whether rules that drop packets, and rules that delay them, have been added since the links
     /// were last healed.
-    loses: Cell<bool>,
-    delays: Cell<bool>,
+    has_losses: Cell<bool>,
+    has_delays: Cell<bool>,
     met: RefCell<BTreeMap<&'static str, u64>>,
 }
 
@@ -87,8 +87,8 @@ impl Namespaces {
             tag: format!("{:x}{:02x}", process::id(), *serial),
             network: free_network()?,
             nodes: nodes.to_vec(),
-            loses: Cell::new(false),
-            delays: Cell::new(false),
+            has_losses: Cell::new(false),
+            has_delays: Cell::new(false),
             met: RefCell::default(),
         };
         let bridge = here.bridge();
@@ -128,7 +128,7 @@ impl Namespaces {
     }
 
     pub(super) fn lose(&self, from: i32, to: i32, percent: u8) -> Result<()> {
-        self.loses.set(true);
+        self.has_losses.set(true);
         let lost = format!("{} counter drop", some(percent));
         self.nft(to, &rule(self.address(from), &lost))
     }
@@ -136,7 +136,7 @@ impl Namespaces {
     /// Delays a share of the packets. The sender's rule puts them into the narrow queue, where they
     /// wait while the other packets overtake them.
     pub(super) fn delay(&self, from: i32, to: i32, percent: u8) -> Result<()> {
-        self.delays.set(true);
+        self.has_delays.set(true);
         let to = self.address(to);
         let rule = format!(
             "add rule inet ottla output ip daddr {to} {} counter meta priority set {NARROW}\n",
@@ -182,13 +182,13 @@ impl Namespaces {
     }
 
     pub(super) fn heal(&self) -> Result<()> {
-        let (loses, delays) = (self.loses.take(), self.delays.take());
+        let (has_losses, has_delays) = (self.has_losses.take(), self.has_delays.take());
         let heal = |node: &i32| {
-            if loses || delays {
+            if has_losses || has_delays {
                 self.count_packets(*node)?;
             }
             self.nft(*node, "flush table inet ottla\n")?;
-            if delays {
+            if has_delays {
                 // Discard the queued packets, which would otherwise arrive seconds later.
                 self.tc(*node, &format!("qdisc del dev eth0 parent {NARROW}"))?;
                 self.add_packet_limit(*node)?;

@@ -20,7 +20,7 @@ type Subject = (usize, &'static str);
 
 /// One lane for the scenarios, one for each node, one for links, and one for problems if there are any.
 pub(super) fn lanes(
-    deeds: &[(Duration, &'static str, Datum)],
+    nemesis_steps: &[(Duration, &'static str, Datum)],
     nodes: usize,
     end: Duration,
 ) -> Vec<(String, Vec<Bar>)> {
@@ -28,7 +28,7 @@ pub(super) fn lanes(
     let mut lanes: Vec<_> = vec![("scenario".to_owned(), Vec::new())];
     lanes.extend((1..=nodes).map(|node| (format!("node {node}"), Vec::new())));
     lanes.push(("links".to_owned(), Vec::new()));
-    if deeds.iter().any(|(_, name, _)| *name == "problem") {
+    if nemesis_steps.iter().any(|(_, name, _)| *name == "problem") {
         lanes.push(("problems".to_owned(), Vec::new()));
     }
     let mut open: BTreeMap<Subject, Bar> = BTreeMap::new();
@@ -44,7 +44,7 @@ pub(super) fn lanes(
             }
         }
     };
-    for (at, name, what) in deeds {
+    for (at, name, what) in nemesis_steps {
         let ids = numbers(what);
         let class = match *name {
             "scenario" => {
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn a_fault_lasts_until_it_is_mended() {
         let at = Duration::from_secs;
-        let deeds = [
+        let nemesis_steps = [
             (at(1), "scenario", Datum::Text("kill".to_owned())),
             (at(2), "kill", node(1)),
             (at(3), "pause", node(2)),
@@ -156,7 +156,7 @@ mod tests {
             (at(5), "cut", Datum::Vector(vec![node(1), node(2)])),
             (at(6), "mend", Datum::Nil),
         ];
-        let lanes = lanes(&deeds, 2, at(9));
+        let lanes = lanes(&nemesis_steps, 2, at(9));
         let spans: Vec<_> = lanes
             .iter()
             .flat_map(|(label, bars)| bars.iter().map(move |bar| (label.as_str(), bar)))

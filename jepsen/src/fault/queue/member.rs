@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::session::Session;
 use super::{COORDINATOR_WITHIN, GROUP, RETRY_PAUSE, coordinator};
 use crate::fault::client::CallError;
-use crate::fault::outcome::Trouble;
+use crate::fault::outcome::OperationError;
 use crate::fault::shared::{Shared, TOPIC};
 use crate::fault::topic::accepted;
 use crate::history::{Key, Kind, Note, Offset, Value};
@@ -60,10 +60,10 @@ impl Member {
     pub(in crate::fault) async fn step(&mut self) {
         if clock::uptime() >= self.next_heartbeat {
             match self.heartbeat().await {
-                Err(Trouble::Refused(
+                Err(OperationError::Refused(
                     ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch,
                 )) => self.epoch = 0,
-                Err(trouble) => self.examine(&trouble),
+                Err(error) => self.examine(&error),
                 Ok(()) => {}
             }
             self.next_heartbeat = clock::uptime() + HEARTBEAT_EVERY;
@@ -76,9 +76,9 @@ impl Member {
                     self.sessions.insert(session.node, session);
                 }
             }
-            Err(trouble) => {
-                self.record(Kind::Fail, &Operation::Borrow(None), Some(&trouble));
-                self.examine(&trouble);
+            Err(error) => {
+                self.record(Kind::Fail, &Operation::Borrow(None), Some(&error));
+                self.examine(&error);
                 sleep(RETRY_PAUSE).await;
             }
         }
@@ -89,7 +89,7 @@ impl Member {
         self.record(Kind::Ok, &Operation::DeadLetters(values), None);
     }
 
-    async fn heartbeat(&mut self) -> Result<(), Trouble> {
+    async fn heartbeat(&mut self) -> Result<(), OperationError> {
         let request = ShareGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: self.id.clone().into(),
@@ -99,7 +99,7 @@ impl Member {
         };
         let node = coordinator(&self.shared).await?;
         let answer = self.shared.ask(node, &request, COORDINATOR_WITHIN).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         accepted(Some(response.error_code))?;
         self.epoch = response.member_epoch;
         if let Some(assignment) = response.assignment {
@@ -114,15 +114,18 @@ impl Member {
         Ok(())
     }
 
-    async fn borrow(&mut self) -> Result<(Session, Loan), Trouble> {
+    async fn borrow(&mut self) -> Result<(Session, Loan), OperationError> {
         let chosen = self.rng.index(self.assignment.len().max(1));
-        let key = *self.assignment.get(chosen).ok_or(Trouble::NoLeader)?;
+        let key = *self
+            .assignment
+            .get(chosen)
+            .ok_or(OperationError::NoLeader)?;
         let node = self
             .shared
             .view
             .borrow()
             .leader(key)
-            .ok_or(Trouble::NoLeader)?;
+            .ok_or(OperationError::NoLeader)?;
         let mut session = match self.sessions.remove(&node) {
             Some(session) => session,
             None => Session::connect(&self.shared, node, &self.id).await?,
@@ -192,20 +195,20 @@ impl Member {
     ) -> bool {
         let operation = Operation::Acknowledge(key, all.clone());
         self.record(Kind::Invoke, &operation, None);
-        let trouble = session.acknowledge(key, &all).await.err();
-        let kind = match &trouble {
+        let error = session.acknowledge(key, &all).await.err();
+        let kind = match &error {
             None => Kind::Ok,
             // A leader that has reloaded the state rejects offsets as invalid if it has not lent
             // them yet.
-            Some(Trouble::Refused(ErrorCode::InvalidRecordState | ErrorCode::InvalidRequest)) => {
-                Kind::Fail
-            }
-            Some(trouble) => {
-                self.examine(trouble);
+            Some(OperationError::Refused(
+                ErrorCode::InvalidRecordState | ErrorCode::InvalidRequest,
+            )) => Kind::Fail,
+            Some(error) => {
+                self.examine(error);
                 Kind::Info
             }
         };
-        self.record(kind, &operation, trouble.as_ref());
+        self.record(kind, &operation, error.as_ref());
         if kind == Kind::Info {
             self.thread.number += self.thread.count;
         }
@@ -213,22 +216,22 @@ impl Member {
     }
 
     /// An answer that no fault explains is a problem of the run.
-    fn examine(&self, trouble: &Trouble) {
-        let is_explained = match trouble {
-            Trouble::Refused(code) => code.is_retriable(),
-            Trouble::Call(error) => !matches!(error, CallError::Garbled(_)),
-            Trouble::NoLeader => true,
+    fn examine(&self, error: &OperationError) {
+        let is_explained = match error {
+            OperationError::Refused(code) => code.is_retriable(),
+            OperationError::Call(cause) => !matches!(cause, CallError::Garbled(_)),
+            OperationError::NoLeader => true,
         };
         if is_explained {
             self.shared.stale.notify_waiters();
         } else {
             self.shared
-                .problem(format!("a member of the share group got {trouble}"));
+                .problem(format!("a member of the share group got {error}"));
         }
     }
 
-    fn record(&self, kind: Kind, operation: &Operation, trouble: Option<&Trouble>) {
-        let notes = trouble.iter().map(|trouble| Note::Error(trouble.datum()));
+    fn record(&self, kind: Kind, operation: &Operation, error: Option<&OperationError>) {
+        let notes = error.iter().map(|error| Note::Error(error.datum()));
         let mut recorder = self.shared.recorder.borrow_mut();
         recorder.client(
             self.thread.number,

@@ -15,7 +15,7 @@ use ottla::wire::records::Records;
 
 use super::GROUP;
 use crate::fault::client::{Answer, CallError, Connection};
-use crate::fault::outcome::Trouble;
+use crate::fault::outcome::OperationError;
 use crate::fault::shared::{Shared, TOPIC};
 use crate::fault::topic::{DATA_WITHIN, accepted, millis};
 use crate::fault::worker::read_records;
@@ -36,12 +36,19 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) async fn connect(shared: &Shared, node: i32, member: &str) -> Result<Self, Trouble> {
-        let address = shared.addresses.get(&node).ok_or(Trouble::NoLeader)?;
+    pub(super) async fn connect(
+        shared: &Shared,
+        node: i32,
+        member: &str,
+    ) -> Result<Self, OperationError> {
+        let address = shared
+            .addresses
+            .get(&node)
+            .ok_or(OperationError::NoLeader)?;
         let connection = Connection::open(*address, CONNECT_WITHIN).await;
         Ok(Self {
             node,
-            connection: connection.map_err(Trouble::Call)?,
+            connection: connection.map_err(OperationError::Call)?,
             member: member.to_owned(),
             topic_id: shared.view.borrow().topic_id,
             epoch: 0,
@@ -56,7 +63,7 @@ impl Session {
         key: Key,
         records: u64,
         is_strict: bool,
-    ) -> Result<Loan, Trouble> {
+    ) -> Result<Loan, OperationError> {
         let (topic_id, records) = (self.topic_id, i32::try_from(records).unwrap_or(i32::MAX));
         let previous = self.key.replace(key).filter(|previous| *previous != key);
         let forgotten = previous.map(|key| ForgottenTopic {
@@ -84,7 +91,7 @@ impl Session {
         };
         let before = self.leader_epoch(key).await?;
         let answer = self.call(&request).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         accepted(Some(response.error_code))?;
         let mut loan = Loan {
             key,
@@ -97,8 +104,9 @@ impl Session {
             .flat_map(|topic| &topic.partitions)
         {
             accepted(Some(data.error_code))?;
-            loan.records
-                .extend(lent(data).map_err(|problem| Trouble::Call(CallError::Garbled(problem)))?);
+            loan.records.extend(
+                lent(data).map_err(|problem| OperationError::Call(CallError::Garbled(problem)))?,
+            );
         }
         if !loan.records.is_empty() && self.leader_epoch(key).await? == before {
             loan.epoch = before;
@@ -110,7 +118,7 @@ impl Session {
         &mut self,
         key: Key,
         all: &[(Offset, Acknowledgement)],
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), OperationError> {
         let runs = all.chunk_by(|(one, _), (next, _)| one.0 + 1 == next.0);
         let batches = runs.map(|run| AcknowledgementBatch {
             first_offset: run[0].0.0.cast_signed(),
@@ -131,7 +139,7 @@ impl Session {
             }],
         };
         let answer = self.call(&request).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         accepted(Some(response.error_code))?;
         let mut partitions = response
             .responses
@@ -141,7 +149,7 @@ impl Session {
     }
 
     /// The epoch in which this node believes that it leads the key.
-    async fn leader_epoch(&mut self, key: Key) -> Result<Option<u64>, Trouble> {
+    async fn leader_epoch(&mut self, key: Key) -> Result<Option<u64>, OperationError> {
         let request = MetadataRequest {
             topics: Some(vec![MetadataRequestTopic {
                 name: Some(TOPIC.into()),
@@ -151,18 +159,18 @@ impl Session {
             ..MetadataRequest::default()
         };
         let answer = self.call(&request).await?;
-        let response = answer.decode().map_err(Trouble::Call)?;
+        let response = answer.decode().map_err(OperationError::Call)?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         let led =
             partitions.find(|one| one.partition_index == index(key) && one.leader_id == self.node);
         Ok(led.and_then(|one| one.leader_epoch.try_into().ok()))
     }
 
-    async fn call<R: Request>(&mut self, request: &R) -> Result<Answer<R>, Trouble> {
+    async fn call<R: Request>(&mut self, request: &R) -> Result<Answer<R>, OperationError> {
         self.connection
             .call(request, DATA_WITHIN)
             .await
-            .map_err(Trouble::Call)
+            .map_err(OperationError::Call)
     }
 
     fn next_epoch(&mut self) -> i32 {

@@ -20,11 +20,12 @@ use tokio::time::sleep;
 
 use super::{Defect, Programs, Role};
 use crate::fault::cluster::{Cluster, ClusterOptions, make_dir};
-use crate::fault::nemesis::{look_after, stop};
+use crate::fault::nemesis::{stop, supervise_nodes};
 use crate::fault::network::NetworkKind;
 use crate::fault::plan::{Disk, Traffic};
 use crate::fault::recorder::Recorder;
 use crate::fault::shared::{Shared, TOPIC};
+use crate::fault::topic::TopicShape;
 use crate::fault::worker::Worker;
 use crate::fault::workload::Workload;
 use crate::history::{Datum, History, Key};
@@ -104,7 +105,7 @@ pub(super) fn run(programs: &Programs, role: Role, defect: Defect, dir: &Path) -
         }
     });
     drop(runtime);
-    look_after(shared, &cell.cluster)?;
+    supervise_nodes(shared, &cell.cluster)?;
     let history = History::read(&shared.recorder.borrow_mut().finish()?)?;
     let verdict = Workload::W1.check(&history);
     fs::write(dir.join("report.txt"), verdict.to_string())?;
@@ -222,7 +223,11 @@ impl<'a> Cell<'a> {
     async fn create_topic(&self) -> Result<()> {
         let flushes = (self.defect == Defect::SlowDisk).to_string();
         let configs = [("min.insync.replicas", "2"), ("flush.on.ack", &flushes)];
-        let topic = (TOPIC, PARTITIONS.try_into()?, BROKERS.len().try_into()?);
+        let topic = TopicShape {
+            name: TOPIC,
+            partitions: PARTITIONS.try_into()?,
+            replication: BROKERS.len().try_into()?,
+        };
         self.shared
             .create_topic(topic, &configs, STEP_WITHIN)
             .await?;
@@ -327,7 +332,7 @@ impl<'a> Cell<'a> {
                 cluster.network().cut(id, PARTNER, Traffic::Everything)?;
                 cluster.network().cut(PARTNER, id, Traffic::Everything)
             }
-            Defect::SlowDisk => cluster.torment_disk(id, Some(Disk::SlowSyncs)),
+            Defect::SlowDisk => cluster.set_disk_fault(id, Some(Disk::SlowSyncs)),
             Defect::Clock(seconds) => cluster.set_clock(id, seconds),
             Defect::Clone => cluster.start_clone(id),
             // `sustain` makes the node limp, and the settings have been missing since its start.
@@ -349,10 +354,7 @@ impl<'a> Cell<'a> {
                 Defect::SlowDisk => {
                     let value = (OLD_AGE + clock::uptime()).as_millis().to_string();
                     let change = [("retention.ms", Some(value.as_str()))];
-                    let _ = self
-                        .shared
-                        .configure((TOPIC_RESOURCE, TOPIC), &change)
-                        .await;
+                    let _ = self.shared.configure(TOPIC_RESOURCE, TOPIC, &change).await;
                     sleep(2 * TRY_EVERY).await;
                 }
                 _ => return Ok(()),

@@ -41,7 +41,7 @@ pub(super) struct Coordinator {
     state: State,
     queue: VecDeque<(BatchId, Arc<Batch>)>,
     /// The pending requests, each with the response that would refuse it.
-    asked: BTreeMap<AskId, Response>,
+    pending_requests: BTreeMap<AskId, Response>,
     actions: Vec<Action>,
     /// The answers that the world has not collected yet.
     pub(super) answers: Vec<(AskId, Response)>,
@@ -60,7 +60,7 @@ impl Coordinator {
             rng,
             state: State::Broken(MonoMillis::ZERO),
             queue: VecDeque::new(),
-            asked: BTreeMap::new(),
+            pending_requests: BTreeMap::new(),
             actions: Vec::new(),
             answers: Vec::new(),
             decided: Vec::new(),
@@ -86,12 +86,12 @@ impl Coordinator {
     }
 
     pub(super) fn is_waited_for(&self) -> bool {
-        !self.asked.is_empty()
+        !self.pending_requests.is_empty()
     }
 
     /// Whether this request is pending at this coordinator.
-    pub(super) fn is_asked(&self, ask: AskId) -> bool {
-        self.asked.contains_key(&ask)
+    pub(super) fn is_pending(&self, ask: AskId) -> bool {
+        self.pending_requests.contains_key(&ask)
     }
 
     /// Whether the coordinator is serving and has appended every batch that it decided.
@@ -108,7 +108,7 @@ impl Coordinator {
         let error = match &mut self.state {
             State::Serving(shard) => {
                 let refused = request.refused(GroupError::NotCoordinator);
-                self.asked.insert(ask, refused);
+                self.pending_requests.insert(ask, refused);
                 shard.handle(cx, Event::Ask(ask, request), &mut self.actions);
                 return self.act(cx);
             }
@@ -195,7 +195,7 @@ impl Coordinator {
     fn unload(&mut self, error: &GroupError) {
         self.queue.clear();
         self.actions.clear();
-        for (ask, response) in std::mem::take(&mut self.asked) {
+        for (ask, response) in std::mem::take(&mut self.pending_requests) {
             self.answers.push((ask, response.refused(error.clone())));
         }
     }
@@ -216,7 +216,7 @@ impl Coordinator {
                 }
                 Action::Note(..) => {}
                 Action::Answer(ask, response) => {
-                    if self.asked.remove(&ask).is_none() {
+                    if self.pending_requests.remove(&ask).is_none() {
                         let text = format!("{ask:?} is answered twice, now with {response:?}");
                         return Err(Violation::new("answers", text));
                     }

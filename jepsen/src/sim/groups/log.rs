@@ -30,7 +30,7 @@ impl Batch {
         let broken = |error: String| Violation::new("log", error);
         let bytes = batch::encode(&records, at).map_err(|error| broken(format!("{error:?}")))?;
         let read = read(&bytes).map_err(broken)?;
-        let written: Vec<Record> = records.into_iter().map(as_the_format_has_it).collect();
+        let written: Vec<Record> = records.into_iter().map(as_stored).collect();
         if read != written {
             return Err(broken(format!("{written:?} is read as {read:?}")));
         }
@@ -68,7 +68,7 @@ fn keys(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
 
 /// Drops the topic id of an offset with an expiry time, because the version of Kafka's format that
 /// stores that time has no topic id.
-fn as_the_format_has_it(mut record: Record) -> Record {
+fn as_stored(mut record: Record) -> Record {
     if let Fact::Offset(_, Some(value)) = &mut record.fact
         && value.expires_at.is_some()
     {

@@ -40,7 +40,7 @@ const ZOMBIES_MAX: usize = 2;
 
 /// A request in flight.
 #[derive(Debug)]
-struct Asked {
+struct PendingRequest {
     /// The client's index, or `None` for an admin.
     by: Option<usize>,
     request: Request,
@@ -61,8 +61,8 @@ pub(super) struct World<'p> {
     pub(super) current: Coordinator,
     pub(super) zombies: Vec<Coordinator>,
     pub(super) clients: Vec<Client>,
-    asked: BTreeMap<AskId, Asked>,
-    asks: u64,
+    pending_requests: BTreeMap<AskId, PendingRequest>,
+    request_count: u64,
     /// The number of the last commit or deletion.
     operation: u64,
     /// Batches that are committed.
@@ -134,8 +134,8 @@ impl<'p> World<'p> {
             current: Coordinator::new(0, Log::default(), 0, Rng::new(0)),
             zombies: Vec::new(),
             clients: clients.collect(),
-            asked: BTreeMap::new(),
-            asks: 0,
+            pending_requests: BTreeMap::new(),
+            request_count: 0,
             operation: 0,
             committed: 0,
             stalled_until: 0,
@@ -355,7 +355,7 @@ impl<'p> World<'p> {
         response: &Response,
         rng: &mut Rng,
     ) -> Result<(), Violation> {
-        let Some(asked) = self.asked.remove(&ask) else {
+        let Some(pending) = self.pending_requests.remove(&ask) else {
             let text = format!("{ask:?} is answered twice, now with {response:?}");
             return Err(Violation::new("answers", text));
         };
@@ -368,8 +368,8 @@ impl<'p> World<'p> {
         if is_zombie {
             self.counts.add("answer of a zombie");
         }
-        self.judge(&asked, is_zombie, response)?;
-        let Some(client) = asked.by.and_then(|at| self.clients.get_mut(at)) else {
+        self.judge(&pending, is_zombie, response)?;
+        let Some(client) = pending.by.and_then(|at| self.clients.get_mut(at)) else {
             return Ok(());
         };
         if client.waiting != Some(ask) {
@@ -387,7 +387,7 @@ impl<'p> World<'p> {
             image: &self.topics.image,
             is_certain: is_consumer && !is_zombie,
         };
-        client.hear(&asked.request, response, &heard, &mut self.counts);
+        client.hear(&pending.request, response, &heard, &mut self.counts);
         if let (Response::Join(Ok(_)), Some(instance)) = (response, &client.instance)
             && !self.known.insert((client.group.clone(), instance.clone()))
         {
@@ -399,17 +399,20 @@ impl<'p> World<'p> {
     /// Checks the guarantees that an answer implies.
     fn judge(
         &mut self,
-        asked: &Asked,
+        pending: &PendingRequest,
         is_zombie: bool,
         response: &Response,
     ) -> Result<(), Violation> {
         let refused = refusal(response);
-        if asked.is_barred && refused.is_none() && !is_zombie {
-            let text = format!("{:?} of no member is answered {response:?}", asked.request);
+        if pending.is_barred && refused.is_none() && !is_zombie {
+            let text = format!(
+                "{:?} of no member is answered {response:?}",
+                pending.request
+            );
             return Err(Violation::new("C4", text));
         }
-        let since = (!is_zombie).then_some(asked.step);
-        match (&asked.request, response) {
+        let since = (!is_zombie).then_some(pending.step);
+        match (&pending.request, response) {
             (Request::CommitOffsets(commit), _) => {
                 for new in &commit.offsets {
                     let key = (commit.group.clone(), new.of.clone());
@@ -429,7 +432,7 @@ impl<'p> World<'p> {
             }
             (Request::FetchOffsets(fetch), Response::FetchOffsets(Ok(fetched))) if !is_zombie => {
                 self.counts.add("fetch");
-                for (key, floor) in &asked.floors {
+                for (key, floor) in &pending.floors {
                     let found = fetched.offsets.iter().find(|it| it.of == key.1);
                     let told = found
                         .and_then(|it| it.committed.as_ref())
@@ -476,18 +479,18 @@ impl<'p> World<'p> {
 
     /// Sends a request to the coordinator, or to a zombie.
     fn ask(&mut self, by: Option<usize>, request: Request, rng: &mut Rng) -> Result<(), Violation> {
-        let ask = AskId(self.asks);
-        self.asks += 1;
+        let ask = AskId(self.request_count);
+        self.request_count += 1;
         self.tell(|| format!("  {ask:?} {by:?} asks {request:?}"));
         self.expect(&request);
-        let asked = Asked {
+        let pending = PendingRequest {
             by,
             step: self.step,
             floors: self.floors(&request),
             is_barred: self.is_barred(&request),
             request: request.clone(),
         };
-        self.asked.insert(ask, asked);
+        self.pending_requests.insert(ask, pending);
         if let Some(client) = by.and_then(|at| self.clients.get_mut(at)) {
             client.waiting = Some(ask);
         }
@@ -819,8 +822,9 @@ impl<'p> World<'p> {
             self.counts.add("batch that a move committed");
         }
         self.counts.add("coordinator move");
-        for (ask, asked) in &self.asked {
-            if matches!(asked.request, Request::CommitOffsets(_)) && self.current.is_asked(*ask) {
+        for (ask, pending) in &self.pending_requests {
+            if matches!(pending.request, Request::CommitOffsets(_)) && self.current.is_pending(*ask)
+            {
                 self.counts.add("commit in flight at a move");
             }
         }
@@ -847,7 +851,7 @@ impl<'p> World<'p> {
 
     /// The number of unanswered requests.
     pub(super) fn unanswered(&self) -> usize {
-        self.asked.len()
+        self.pending_requests.len()
     }
 
     /// Ends any stall, so that the log can be committed up to its end.

@@ -18,7 +18,7 @@ pub(super) struct Log {
 }
 
 #[derive(Debug)]
-pub(super) struct Lender {
+pub(super) struct SimSharePartition {
     pub(super) window: Window,
     term: Term,
     fetches: Vec<(Revision, usize, MonoMillis)>,
@@ -30,7 +30,7 @@ fn id(member: usize) -> MemberId {
     member.to_string().into()
 }
 
-impl Lender {
+impl SimSharePartition {
     pub(super) fn new(window: Window, term: Term) -> Self {
         Self {
             window,

@@ -12,7 +12,7 @@ use ottla::metadata::{PartitionIndex, TopicId};
 use ottla::wire::Uuid;
 
 use super::coordinator::Coordinator;
-use super::leader::{Lender, Log};
+use super::leader::{Log, SimSharePartition};
 use super::ledger::{ACCEPT, Checked, Ledger, REJECT, RELEASE, RENEW, Term, require};
 use super::plan::{Act, Plan};
 use crate::rng::Rng;
@@ -27,7 +27,7 @@ const FINAL_ROUNDS_MAX: usize = 20_000;
 #[derive(Debug, Default)]
 struct Leader {
     epoch: i32,
-    lender: Option<Lender>,
+    share_partition: Option<SimSharePartition>,
     /// The load or the save that it waits for.
     call: Option<(AskId, Stored)>,
 }
@@ -147,8 +147,12 @@ impl World {
             Act::Disconnect => {
                 self.held[member].clear();
                 self.ledger.disconnected(member);
-                for lender in self.leaders.iter_mut().filter_map(|it| it.lender.as_mut()) {
-                    lender.disconnect(member, &self.ledger);
+                for share_partition in self
+                    .leaders
+                    .iter_mut()
+                    .filter_map(|it| it.share_partition.as_mut())
+                {
+                    share_partition.disconnect(member, &self.ledger);
                 }
             }
             Act::Wait => self.pass(2000),
@@ -159,8 +163,8 @@ impl World {
             }
             Act::TimeOut => {
                 self.leaders[at].call = None;
-                if let Some(lender) = &mut self.leaders[at].lender {
-                    lender.answer(true, &mut self.ledger, &mut self.held)?;
+                if let Some(share_partition) = &mut self.leaders[at].share_partition {
+                    share_partition.answer(true, &mut self.ledger, &mut self.held)?;
                 }
             }
             Act::MoveLeader => {
@@ -211,13 +215,13 @@ impl World {
             has_records: self.rng.chance(10),
         };
         let behind = (self.below(20) - 14).max(0);
-        let Some(lender) = &mut self.leaders[at].lender else {
+        let Some(share_partition) = &mut self.leaders[at].share_partition else {
             return Ok(());
         };
         if at > 0 {
             self.ledger.note("fetch at a deposed leader", 0);
         }
-        lender.fetch(member, appetite, behind, &self.log, &mut self.ledger)
+        share_partition.fetch(member, appetite, behind, &self.log, &mut self.ledger)
     }
 
     fn acknowledge(
@@ -234,9 +238,9 @@ impl World {
             .map(|offset| (offset, types[self.rng.index(types.len())]))
             .collect();
         self.held[member].extend(verdicts.iter().filter(|it| it.1 == RENEW).map(|it| it.0));
-        match &mut self.leaders[at].lender {
-            Some(lender) if !verdicts.is_empty() => {
-                lender.acknowledge(member, &verdicts, &mut self.ledger)
+        match &mut self.leaders[at].share_partition {
+            Some(share_partition) if !verdicts.is_empty() => {
+                share_partition.acknowledge(member, &verdicts, &mut self.ledger)
             }
             _ => Ok(()),
         }
@@ -264,12 +268,19 @@ impl World {
             .saturating_add(Duration::from_millis(1 + self.rng.below(millis_max)));
         self.ledger.now = now;
         self.ledger.expire();
-        for lender in self.leaders.iter_mut().filter_map(|it| it.lender.as_mut()) {
+        for share_partition in self
+            .leaders
+            .iter_mut()
+            .filter_map(|it| it.share_partition.as_mut())
+        {
             let rules = &self.ledger.rules;
             if !rules.retry_delay.is_zero()
-                || lender.window.next_deadline().is_some_and(|at| at <= now)
+                || share_partition
+                    .window
+                    .next_deadline()
+                    .is_some_and(|at| at <= now)
             {
-                lender.window.expire(now, rules);
+                share_partition.window.expire(now, rules);
             }
         }
     }
@@ -279,8 +290,8 @@ impl World {
         self.pass(20);
         for leader in self.leaders.iter_mut().filter(|it| it.call.is_none()) {
             self.serial += 1;
-            let state = match &mut leader.lender {
-                Some(lender) => lender.window.next_save(),
+            let state = match &mut leader.share_partition {
+                Some(share_partition) => share_partition.window.next_save(),
                 None => Some(Stored::load(Claim {
                     leader_epoch: leader.epoch,
                     broker_epoch: 0,
@@ -322,9 +333,13 @@ impl World {
                 self.hear(ask, answer);
             }
         }
-        for lender in self.leaders.iter_mut().filter_map(|it| it.lender.as_mut()) {
-            lender.answer(false, &mut self.ledger, &mut self.held)?;
-            lender.write_dead_letters(&mut self.ledger)?;
+        for share_partition in self
+            .leaders
+            .iter_mut()
+            .filter_map(|it| it.share_partition.as_mut())
+        {
+            share_partition.answer(false, &mut self.ledger, &mut self.held)?;
+            share_partition.write_dead_letters(&mut self.ledger)?;
         }
         Ok(())
     }
@@ -339,20 +354,20 @@ impl World {
             return self.ledger.note("answer came too late", 0);
         };
         let leader = &mut self.leaders[at];
-        match (answer, &mut leader.lender) {
-            (Ok(_), Some(lender)) => lender.window.saved(sent.revision),
+        match (answer, &mut leader.share_partition) {
+            (Ok(_), Some(share_partition)) => share_partition.window.saved(sent.revision),
             (Ok(loaded), None) => {
                 let term = Term {
                     era: self.eras[&ask],
                     leader_epoch: leader.epoch,
                 };
-                leader.lender = loaded
-                    .progress
-                    .map(|it| Lender::new(Window::new(sent.claim, &it, self.log.end), term));
+                leader.share_partition = loaded.progress.map(|it| {
+                    SimSharePartition::new(Window::new(sent.claim, &it, self.log.end), term)
+                });
             }
             (Err(_), Some(_)) => {
                 self.ledger.note("save fenced", leader.epoch.into());
-                leader.lender = None;
+                leader.share_partition = None;
             }
             (Err(_), None) => {
                 self.ledger.note("load fenced", leader.epoch.into());
@@ -369,7 +384,10 @@ impl World {
         let mut is_reloaded = false;
         for _ in 0..FINAL_ROUNDS_MAX {
             self.step()?;
-            let window = self.leaders[0].lender.as_ref().map(|it| &it.window);
+            let window = self.leaders[0]
+                .share_partition
+                .as_ref()
+                .map(|it| &it.window);
             if window.is_some_and(|it| {
                 it.is_at_rest() && it.next_offset(&self.ledger.rules) == Some(self.log.end)
             }) {

@@ -324,7 +324,7 @@ impl Cluster {
     fn set_tiering(&mut self, is_on: bool) {
         self.audit
             .ledger
-            .give_up_tier(self.view.log().map_or(0, |it| it.end));
+            .give_up_remote_log(self.view.log().map_or(0, |it| it.end));
         self.view.switches += 1;
         self.history.clear();
         self.apply(&[Record::Config {
@@ -471,7 +471,7 @@ impl Cluster {
         self.apply(&backup.inheritance(&self.view.image, "", stored.object.generation));
         self.audit
             .ledger
-            .give_up_tier(self.view.log().map_or(log.start, |it| it.start));
+            .give_up_remote_log(self.view.log().map_or(log.start, |it| it.start));
         self.audit.ledger.committed_end = log.end();
         self.begin_with(&log);
         self.audit_change(&self.view.clone());

@@ -56,7 +56,7 @@ impl Ledger {
     }
 
     /// Switching tiering off deletes the remote records, which end at `end` or at an end that was forgotten.
-    pub(super) fn give_up_tier(&mut self, end: i64) {
+    pub(super) fn give_up_remote_log(&mut self, end: i64) {
         self.release(end.max(self.recorded_end));
         self.needed.clear();
     }
@@ -183,11 +183,7 @@ impl Cluster {
             before.log().is_some() && !before.may_have_forgotten() && old.end < self.led().start,
             "gap of expired records closed by the leader",
         );
-        let objects = self.verify(
-            (self.view.directory(), log),
-            self.uploaded(),
-            &ledger.needed,
-        );
+        let objects = self.verify(self.view.directory(), log, self.uploaded(), &ledger.needed);
         sim.count_if(
             objects
                 .iter()
@@ -263,7 +259,7 @@ impl Cluster {
 
         self.origin.objects.take();
         let mut needed: Nonces = self
-            .verify((self.view.directory(), log), local, &none)
+            .verify(self.view.directory(), log, local, &none)
             .iter()
             .map(|it| it.nonce)
             .collect();
@@ -290,7 +286,8 @@ impl Cluster {
     /// Checks that the log holds exactly the expected records, and returns its objects.
     pub(super) fn verify(
         &self,
-        (directory, log): (Directory, RemoteLog),
+        directory: Directory,
+        log: RemoteLog,
         expected: &Log,
         verified: &Nonces,
     ) -> Vec<Name> {

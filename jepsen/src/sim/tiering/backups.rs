@@ -177,7 +177,7 @@ impl Cluster {
             .logs
             .iter()
             .flat_map(LogBackup::logs)
-            .flat_map(|it| self.verify(it, cut, verified));
+            .flat_map(|(directory, log)| self.verify(directory, log, cut, verified));
         objects.map(|it| it.nonce).collect()
     }
 }

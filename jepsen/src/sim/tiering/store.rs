@@ -70,7 +70,13 @@ impl Link {
     }
 
     /// Each direction flips its own four bits of a byte, because no check can notice a download that undoes an upload's damage.
-    fn damage(&self, bytes: Bytes, lowest_bit: u8, [cut, flipped]: [&'static str; 2]) -> Bytes {
+    fn damage(
+        &self,
+        bytes: Bytes,
+        lowest_bit: u8,
+        cut: &'static str,
+        flipped: &'static str,
+    ) -> Bytes {
         if self.fault(cut) {
             bytes.slice(..self.sim.index(bytes.len()))
         } else if !bytes.is_empty() && self.fault(flipped) {
@@ -172,7 +178,7 @@ impl Store for Link {
         }
         let (name, bytes) = (
             name.to_owned(),
-            self.damage(bytes, 0x01, ["upload cut", "bit flipped in an upload"]),
+            self.damage(bytes, 0x01, "upload cut", "bit flipped in an upload"),
         );
         self.write("upload lands late", |prefix| {
             drop(prefix.objects.borrow_mut().insert(name, bytes));
@@ -192,7 +198,8 @@ impl Store for Link {
         let mut bytes = self.damage(
             self.confuse(name, bytes),
             0x10,
-            ["download cut", "bit flipped in a download"],
+            "download cut",
+            "bit flipped in a download",
         );
         while !bytes.is_empty() && take(bytes.split_to(bytes.len().min(200))) {}
         Ok(())

@@ -188,7 +188,7 @@ impl World<'_> {
         let (written, waiter) = (&self.ledger.writes[write], Waiter::Write(call, write));
         let (id, epoch) = ids_of(self.ledger.transactions[written.transaction].producer);
         if self.logs[written.log].leader_epoch != verification.leader_epoch {
-            self.turn_away(waiter);
+            self.answer_as_unclear(waiter);
             return Ok(());
         }
         if written.log == OFFSETS {
@@ -283,7 +283,7 @@ impl World<'_> {
             (Waiter::Write(..), Err(ProducerError::NotVerified { .. })) => {
                 self.counts
                     .add("write refused, a marker came after its verification");
-                self.turn_away(waiter);
+                self.answer_as_unclear(waiter);
             }
             (Waiter::Write(call, _), Err(error)) => {
                 if matches!(error, ProducerError::InvalidEpoch { .. }) {
@@ -305,7 +305,7 @@ impl World<'_> {
 
     /// Answers a write with a retriable error that leaves its outcome unknown. A marker needs no
     /// answer, because it is sent again anyway.
-    pub(super) fn turn_away(&mut self, waiter: Waiter) {
+    pub(super) fn answer_as_unclear(&mut self, waiter: Waiter) {
         if let Waiter::Write(call, _) = waiter {
             self.send(Message::Reply(call, Reply::Again));
         }
@@ -324,7 +324,7 @@ impl World<'_> {
 
     fn ask_groups(&mut self, waiter: Waiter, request: group::Request) {
         if let Some(waiter) = self.groups.ask(&cx!(self, groups), waiter, request) {
-            self.turn_away(waiter);
+            self.answer_as_unclear(waiter);
         }
     }
 
@@ -359,7 +359,7 @@ impl World<'_> {
         match result {
             Ok(()) => self.decided(waiter, Ok(()))?,
             Err(GroupError::Producer(error)) => self.decided(waiter, Err(error))?,
-            Err(_) => self.turn_away(waiter),
+            Err(_) => self.answer_as_unclear(waiter),
         }
         Ok(())
     }

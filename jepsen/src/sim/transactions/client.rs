@@ -150,7 +150,7 @@ impl Client {
             (_, Reply::Refused) => {
                 self.give_up(rng);
             }
-            (_, Reply::Producer(producer)) => self.go_on_as(producer),
+            (_, Reply::Producer(producer)) => self.continue_as(producer),
             (Request::Add(log), Reply::Done) => {
                 self.added.insert(log);
                 self.request = None;
@@ -164,7 +164,7 @@ impl Client {
     }
 
     /// Ends the current transaction, and continues with this producer id and epoch.
-    fn go_on_as(&mut self, producer: Producer) {
+    fn continue_as(&mut self, producer: Producer) {
         if self.producer.replace(producer) != Some(producer) {
             self.sequences = [0; OFFSETS];
             self.has_gap = false;

@@ -32,7 +32,7 @@ pub(super) struct Coordinator<M, W> {
     shard: M,
     loaded_end: Offset,
     unsent: VecDeque<Encoded>,
-    asked: BTreeMap<AskId, (MonoMillis, W)>,
+    pending_requests: BTreeMap<AskId, (MonoMillis, W)>,
     ask_count: u64,
 }
 
@@ -52,7 +52,7 @@ impl<M: Machine, W: Debug> Coordinator<M, W> {
             shard: M::default(),
             loaded_end: log.end(),
             unsent: VecDeque::new(),
-            asked: BTreeMap::new(),
+            pending_requests: BTreeMap::new(),
             ask_count: 0,
         }
     }
@@ -74,7 +74,7 @@ impl<M: Machine, W: Debug> Coordinator<M, W> {
         }
         self.ask_count += 1;
         let ask = AskId(self.ask_count);
-        self.asked.insert(ask, (cx.now, waiter));
+        self.pending_requests.insert(ask, (cx.now, waiter));
         self.shard.handle(cx, Event::Ask(ask, request));
         None
     }
@@ -129,7 +129,7 @@ impl<M: Machine, W: Debug> Coordinator<M, W> {
                 Output::Append(batch) => self.unsent.push_back(batch),
                 Output::Work(work) => said.work.push(work),
                 Output::Answer(ask, response) => {
-                    let Some((_, waiter)) = self.asked.remove(&ask) else {
+                    let Some((_, waiter)) = self.pending_requests.remove(&ask) else {
                         let text = format!("{ask:?} is answered twice, now with {response:?}");
                         return Err(Violation::new("answers", text));
                     };
@@ -137,7 +137,7 @@ impl<M: Machine, W: Debug> Coordinator<M, W> {
                 }
             }
         }
-        if let Some((_, (since, waiter))) = self.asked.first_key_value()
+        if let Some((_, (since, waiter))) = self.pending_requests.first_key_value()
             && cx.now.since(*since) > ANSWER_WITHIN
         {
             let text = format!("{waiter:?} has had no answer since {since:?}");
@@ -148,6 +148,8 @@ impl<M: Machine, W: Debug> Coordinator<M, W> {
 
     /// Resigns, and returns the waiters of the pending requests.
     pub(super) fn end(self) -> impl Iterator<Item = W> {
-        self.asked.into_values().map(|(_, waiter)| waiter)
+        self.pending_requests
+            .into_values()
+            .map(|(_, waiter)| waiter)
     }
 }

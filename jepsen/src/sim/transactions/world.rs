@@ -278,7 +278,7 @@ impl<'p> World<'p> {
             }
         };
         for waiter in turned_away {
-            self.turn_away(waiter);
+            self.answer_as_unclear(waiter);
         }
         Ok(())
     }

@@ -65,7 +65,7 @@ impl Operator<'_> {
         self.end_transaction()?;
         let mut logs = Vec::new();
         for (topic, partition) in self.partitions() {
-            let log = self.write_and_read(topic, partition).map_err(as_finding)?;
+            let log = self.round_trip(topic, partition).map_err(as_finding)?;
             let mut ledger = self.ledger.lock();
             ledger.judge_log(&log)?;
             ledger.confirm(&log);
@@ -119,7 +119,7 @@ impl Operator<'_> {
     }
 
     /// Writes a batch, and reads everything up to it.
-    fn write_and_read(&mut self, topic: Topic, partition: i32) -> Result<Log> {
+    fn round_trip(&mut self, topic: Topic, partition: i32) -> Result<Log> {
         let mut writer = self.writer();
         let (mut end, hesitation) = (None, Deadline::after(SPREAD_SECONDS));
         retry(PATIENCE, || {

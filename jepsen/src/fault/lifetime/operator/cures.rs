@@ -16,9 +16,9 @@ use crate::fault::lifetime::{Deadline, pause};
 
 /// The operator's wait in seconds before each round of cures, because most problems resolve
 /// themselves.
-const HESITATION: u32 = 3;
+const CURE_DELAY_SECONDS: u32 = 3;
 /// The operator waits longer before a cure that can discard records.
-const LONG_HESITATION: u32 = 8;
+const LONG_CURE_DELAY_SECONDS: u32 = 8;
 /// A broker that was sidelined repeatedly needs minutes to return.
 const CURED_WITHIN: u32 = 2 * PATIENCE;
 
@@ -52,7 +52,7 @@ impl Operator<'_> {
 
     fn cure_until(&mut self, site: usize, is_thorough: bool) -> Result<()> {
         let [deadline, mut next_round, last_resort] =
-            [CURED_WITHIN, HESITATION, LONG_HESITATION].map(Deadline::after);
+            [CURED_WITHIN, CURE_DELAY_SECONDS, LONG_CURE_DELAY_SECONDS].map(Deadline::after);
         loop {
             self.check_nodes()?;
             let problems = self.problems(site, is_thorough)?.join("; ");
@@ -68,7 +68,7 @@ impl Operator<'_> {
             );
             if next_round.has_passed() {
                 self.follow(site, &problems, last_resort.has_passed())?;
-                next_round = Deadline::after(HESITATION);
+                next_round = Deadline::after(CURE_DELAY_SECONDS);
             }
             pause(if last_resort.has_passed() { 1500 } else { 400 });
         }

@@ -96,7 +96,7 @@ impl Operator<'_> {
                     Some((node, 1 + self.rng.below((1 << MISTAKES.len()) - 1)));
                 self.crash(&[node], false)?;
             }
-            Kind::FullDisk => self.cluster.torment_disk(node, Some(Disk::Full))?,
+            Kind::FullDisk => self.cluster.set_disk_fault(node, Some(Disk::Full))?,
             Kind::LostDisk => {
                 self.cluster.kill(node)?;
                 self.cluster.wipe(node)?;

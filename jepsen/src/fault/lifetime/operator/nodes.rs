@@ -80,7 +80,7 @@ impl Operator<'_> {
     }
 
     /// Every partition of a read-only cluster has to refuse writes, also after a crash of all nodes.
-    pub(super) fn make_read_only_for_a_while(&mut self) -> Result<bool> {
+    pub(super) fn exercise_read_only(&mut self) -> Result<bool> {
         self.heal()?;
         self.insist(self.active, "cluster read-only")?;
         if self.rng.chance(50) {

@@ -27,7 +27,7 @@ const SETTINGS: &str = "log.retention.check.interval.ms=1000 log.cleaner.backoff
     group.share.min.record.lock.duration.ms=1000";
 const STORE_SETTINGS: &str = "remote.log.manager.task.interval.ms=1000 remote.storage.sweep.interval.ms=3000 backup.retention.ms=30d";
 /// The timeout in seconds for the operator's commands while a fault lasts.
-const IMPATIENCE: u32 = 8;
+const FAULT_TIMEOUT_SECONDS: u32 = 8;
 
 #[derive(Debug)]
 pub(super) struct Site {
@@ -283,7 +283,7 @@ impl Operator<'_> {
             command.args(["--user", ADMIN.0, "--password-file", ADMIN.1]);
         }
         let seconds = if self.faults.are_lasting {
-            IMPATIENCE
+            FAULT_TIMEOUT_SECONDS
         } else {
             PATIENCE
         };

@@ -25,7 +25,7 @@ use crate::lossy::remove_dir;
 /// A process that was sent `SIGSTOP` has finished its system calls after this time.
 const FREEZE_MS: u64 = 200;
 /// The time allowed for several syncs of the mirror, during which it must change nothing.
-const TEMPTATION_MS: u64 = 3000;
+const MIRROR_WATCH_MS: u64 = 3000;
 
 #[derive(Debug)]
 pub(super) struct Snapshot {
@@ -143,7 +143,7 @@ impl Operator<'_> {
         } else {
             Ok(())
         };
-        pause(TEMPTATION_MS);
+        pause(MIRROR_WATCH_MS);
         let after = self.observe_standby(&partitions)?;
         ensure!(
             after == before,
