@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_platform::sync::Mutex;
+use ottla_runtime::task;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::LocalSet;
 
@@ -20,7 +21,6 @@ use crate::config::{NodeConfig, Secret};
 use crate::monitor::Monitor;
 use crate::quorum::Carriers;
 use crate::security::ClientSecurity;
-use crate::task;
 
 pub use ottla_cli::Outcome;
 pub use ottla_client::RelayError;

@@ -30,15 +30,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_runtime::jobs::{Needs, Runner};
+use ottla_runtime::task;
 use tokio::sync::mpsc;
 
 use crate::config::NodeConfig;
-use crate::jobs::{Needs, Runner};
 use crate::metadata::{BrokerEpoch, BrokerId, Publisher};
 use crate::replica::ReplicaKey;
 use crate::replica::following::{self, FetchOrder, FetchOrders};
 use crate::security::ClientSecurity;
-use crate::task;
 use crate::telemetry::problems::Problems;
 use crate::throttle::Throttle;
 

@@ -27,6 +27,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use ottla_runtime::task;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::LocalSet;
@@ -36,7 +37,6 @@ use crate::console::Console;
 use crate::monitor::Monitor;
 use crate::net::{Descriptors, Listener};
 use crate::security::Security;
-use crate::task;
 use guard::Guard;
 use routes::Routes;
 use seats::Seats;

@@ -10,14 +10,12 @@ mod duty;
 pub mod fetcher;
 mod findings;
 pub mod http;
-mod jobs;
 mod mirror;
 pub mod monitor;
 pub mod node;
 mod offline;
 pub mod quorum;
 mod relay;
-mod task;
 pub mod testing;
 mod tiering;
 

@@ -62,6 +62,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use arc_swap::ArcSwap;
+use ottla_runtime::task;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -73,7 +74,6 @@ use crate::findings::FindingsFile;
 use crate::metadata::mirror::{Mirror, MirrorState};
 use crate::metadata::{ImageVersion, MetadataImage};
 use crate::quorum::{AddressRoster, Carriers};
-use crate::task;
 use copier::Copier;
 use local::Local;
 use status::Scope;

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
+use ottla_runtime::task;
 use tokio::sync::watch;
 
 use crate::broker::lifecycle::{End, Lifecycle, Registration, State};
@@ -35,7 +36,6 @@ use crate::replica::replicas::Outbound;
 use crate::replica::{ReplicaMap, Replicas, following, isr_change, worker};
 use crate::security::access::is_enforced;
 use crate::security::{Security, SetupError};
-use crate::task;
 use crate::telemetry::counters::Counters;
 
 mod background;

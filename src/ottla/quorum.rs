@@ -34,6 +34,7 @@ use ottla_raft::members::Leaving;
 use ottla_raft::{
     ClusterId, DirectoryId, InitializeError, Member, NodeId, Raft, RaftConfig, StateMachine,
 };
+use ottla_runtime::task;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
@@ -41,7 +42,6 @@ use uuid::Uuid;
 use crate::config::Peer;
 use crate::metadata::BrokerId;
 use crate::net::{ConnectionLimits, ConnectionQuota, Guard, Listener, ListenerConfig, Server};
-use crate::task;
 
 use crate::security::{ClientSecurity, Policy};
 use application::JoinRequest;

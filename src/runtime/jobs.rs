@@ -9,11 +9,10 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use ottla_storage::pace::Backoff;
+use ottla_telemetry::problems::{Code, Problem, Problems, Reporter};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
-
-use crate::telemetry::problems::{Code, Problem, Problems, Reporter};
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 
@@ -21,21 +20,21 @@ type Work = Box<dyn FnOnce() -> LocalBoxFuture<'static, ()> + Send>;
 
 /// What a job's runtime must offer. Sockets cost file descriptors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Needs {
+pub enum Needs {
     Timers,
     Sockets,
 }
 
 /// Jobs that stop together. Dropping the runner stops them without waiting.
 #[derive(Debug)]
-pub(crate) struct Runner {
+pub struct Runner {
     problems: Problems,
     stops: Vec<oneshot::Sender<()>>,
     threads: Vec<(&'static str, JoinHandle<()>)>,
 }
 
 impl Runner {
-    pub(crate) fn new(problems: &Problems) -> Self {
+    pub fn new(problems: &Problems) -> Self {
         Self {
             problems: problems.clone(),
             stops: Vec::new(),
@@ -44,7 +43,10 @@ impl Runner {
     }
 
     /// Starts a job inside a `LocalSet`, and returns its runtime.
-    pub(crate) fn start(
+    ///
+    /// # Errors
+    /// Fails if the operating system cannot create the thread or its runtime.
+    pub fn start(
         &mut self,
         name: &'static str,
         needs: Needs,
@@ -56,7 +58,7 @@ impl Runner {
     }
 
     /// Runs a job until the future is dropped. This is for a node that already serves, and so must outlast a lack of threads.
-    pub(crate) async fn run(
+    pub async fn run(
         mut self,
         name: &'static str,
         needs: Needs,
@@ -70,11 +72,11 @@ impl Runner {
     }
 
     /// Stops all jobs, and waits for their threads.
-    pub(crate) fn stop(self) {
+    pub fn stop(self) {
         drop(self.stops);
         for (name, thread) in self.threads {
             if thread.join().is_err() {
-                tracing::error!(name, "a background job panicked");
+                tracing::error!(target: "ottla::jobs", name, "a background job panicked");
             }
         }
     }
@@ -113,7 +115,7 @@ impl Runner {
 }
 
 /// Repeats the start of a job until it succeeds, and reports the failure meanwhile.
-pub(crate) async fn until_started<T>(
+pub async fn until_started<T>(
     mut reporter: Reporter,
     name: &str,
     mut start: impl AsyncFnMut() -> io::Result<T>,
@@ -134,7 +136,7 @@ fn boxed(work: impl AsyncFnOnce() + Send + 'static) -> Work {
 
 fn report(reporter: &mut Reporter, name: &str, failure: &str) {
     let message = format!("the background job {name} {failure}");
-    tracing::error!("{message}");
+    tracing::error!(target: "ottla::jobs", "{message}");
     reporter.raise(Problem::new(Code::JobFailed, message).affecting("job", [name]));
 }
 

@@ -6,34 +6,33 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use ottla_telemetry::clock;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio::time::Sleep;
-
-use crate::clock;
 
 /// Periodic tasks wake when the uptime is a multiple of this.
 const ALIGNMENT: Duration = Duration::from_millis(250);
 
 /// Starts a task on the current runtime.
-pub(crate) fn spawn(work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+pub fn spawn(work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     tokio::spawn(work.boxed())
 }
 
 /// Starts a task on `runtime`.
-pub(crate) fn spawn_on(runtime: &Handle, work: impl Future<Output = ()> + Send + 'static) {
+pub fn spawn_on(runtime: &Handle, work: impl Future<Output = ()> + Send + 'static) {
     runtime.spawn(work.boxed());
 }
 
 /// Starts a task in the current `LocalSet`.
-pub(crate) fn spawn_local(work: impl Future<Output = ()> + 'static) {
+pub fn spawn_local(work: impl Future<Output = ()> + 'static) {
     tokio::task::spawn_local(work.boxed_local());
 }
 
 /// Sleeps between two rounds of a periodic task. `period` must be a multiple of [`ALIGNMENT`].
 ///
 /// Waking a thread costs more than most rounds do. The sleep therefore ends at the nearest moment at which the other tasks wake too.
-pub(crate) fn sleep_aligned(period: Duration) -> Sleep {
+pub fn sleep_aligned(period: Duration) -> Sleep {
     tokio::time::sleep(aligned_pause(clock::uptime(), period))
 }
 

@@ -28,6 +28,7 @@ pub(super) const CRATES: &[&str] = &[
     "registry",
     "remote",
     "replica",
+    "runtime",
     "schema",
     "security",
     "telemetry",

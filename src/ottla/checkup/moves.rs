@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use ottla_platform::collect::CollectTree as _;
 use ottla_raft::Peer;
+use ottla_runtime::task;
 use ottla_storage::time::MonoMillis;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -24,7 +25,6 @@ use crate::metadata::BrokerId;
 use crate::net::dial;
 use crate::net::hosts::{self, Detour};
 use crate::quorum::split_host_port;
-use crate::task;
 use crate::telemetry::clock;
 use crate::telemetry::problems::{Code, Problem};
 

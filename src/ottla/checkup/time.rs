@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_runtime::task;
 use ottla_storage::time::WallMillis;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -13,7 +14,6 @@ use super::{Checkups, Reporter, live_nodes};
 use crate::findings::FindingsFile;
 use crate::metadata::BrokerId;
 use crate::metadata::feature::Feature;
-use crate::task;
 use crate::telemetry::clock::{self, Jumps};
 use crate::telemetry::problems::{Code, Problem};
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
+use ottla_runtime::task;
 use ottla_storage::Offset;
 use tokio::task::spawn_blocking;
 
@@ -26,7 +27,6 @@ use crate::metadata::mirror::MirrorState;
 use crate::replica::repair::Lent;
 use crate::replica::view::View;
 use crate::replica::{Replica, ReplicaKey};
-use crate::task;
 use piece::{Piece, Surroundings};
 
 /// Each piece becomes a segment of its own.

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ottla_platform::sync::Mutex;
+use ottla_runtime::task;
 
 use super::source::Source;
 use crate::broker::Broker;
 use crate::metadata::mirror::Mirror;
-use crate::task;
 
 const KEPT_FOR: Duration = Duration::from_secs(30);
 

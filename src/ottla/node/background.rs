@@ -3,13 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_runtime::jobs::{Needs, Runner};
 use ottla_storage::fs::Fs;
 
 use crate::broker::{
     Broker, compaction_floor, directory_throttle, kept_topics, repair, scrub, transactions,
     unclean_recovery,
 };
-use crate::jobs::{Needs, Runner};
 use crate::mirror::Mirrors;
 use crate::net::peers::PeerPool;
 use crate::tiering;

@@ -13,6 +13,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ottla_platform::memory::usable_bytes;
+use ottla_runtime::jobs::{Needs, Runner, until_started};
+use ottla_runtime::task;
 use ottla_storage::compact::CleanerCounters;
 use ottla_storage::fs::Fs;
 use tokio::sync::watch;
@@ -26,14 +28,12 @@ use crate::broker::core::Core;
 use crate::broker::dispatch::Dispatcher;
 use crate::broker::{Broker, apply};
 use crate::config::{LiveConfig, NetworkConfig, NodeConfig};
-use crate::jobs::{Needs, Runner, until_started};
 use crate::mirror::Mirrors;
 use crate::net::{
     ConnectionCounts, ConnectionLimits, ConnectionQuota, CoreStart, Listener, ListenerConfig,
     Server,
 };
 use crate::security::{Policy, principal};
-use crate::task;
 use crate::telemetry::problems::Problems;
 
 /// How long requests in flight may take once the node stops.

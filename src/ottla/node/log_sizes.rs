@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_raft::Raft;
+use ottla_runtime::task;
 use tokio::sync::watch;
 use tokio::task::{JoinError, spawn_blocking};
 
@@ -15,7 +16,6 @@ use crate::controller::decide::spreads_replicas;
 use crate::metadata::record::EndpointRecord;
 use crate::metadata::{MetadataImage, PartitionIndex, Publisher};
 use crate::net::peers::Peers;
-use crate::task;
 use crate::wire::api::ApiKey;
 use crate::wire::frame::encode_request;
 use crate::wire::header::{RequestHeader, decode_response_header};

@@ -94,7 +94,7 @@ fn spawn_address_watcher(
 /// Waits until `bound` is no longer an address of this machine, and `host` resolves to an address that is. Returns the new address.
 async fn wait_for_new_address(host: &str, bound: SocketAddr) -> IpAddr {
     loop {
-        crate::task::sleep_aligned(ADDRESS_CHECK_INTERVAL).await;
+        ottla_runtime::task::sleep_aligned(ADDRESS_CHECK_INTERVAL).await;
         let is_lost = check_address_is_local(bound)
             .is_err_and(|it| it.kind() == io::ErrorKind::AddrNotAvailable);
         if !is_lost {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use ottla_raft::members::Leaving;
 use ottla_raft::{LogIndex, NodeId, Raft};
+use ottla_runtime::task;
 use ottla_storage::log_dir::LogDir;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -47,7 +48,6 @@ use crate::quorum::{
     QuorumHandle, QuorumMember,
 };
 use crate::security::{ClientSecurity, Security};
-use crate::task;
 use crate::telemetry::counters::Counters;
 use crate::telemetry::steps;
 

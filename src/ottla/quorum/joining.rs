@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_raft::Metrics;
+use ottla_runtime::task;
 use ottla_storage::time::MonoMillis;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -26,7 +27,6 @@ use crate::metadata::node::NodeRecord;
 use crate::metadata::record::{FEATURE_MAX, FEATURE_MIN};
 use crate::metadata::{BrokerId, ImageVersion};
 use crate::security::ClientSecurity;
-use crate::task;
 
 /// The initial delay before a node repeats its request to join the quorum. The delay grows up to `CHECK_INTERVAL`.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(50);

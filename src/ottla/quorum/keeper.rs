@@ -16,6 +16,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
 use ottla_raft::members::{self, Seating, Seen, Step};
 use ottla_raft::{Member, Metrics, NodeId, Raft, Term};
+use ottla_runtime::task;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -26,7 +27,6 @@ use super::{PeerPoller, ThrottledWarning, WhoLeaves, broker_id, node_id, raft_me
 use crate::controller::command::AlterNodes;
 use crate::metadata::BrokerId;
 use crate::metadata::node::Seat;
-use crate::task;
 
 pub(crate) use orders::QuorumHandle;
 pub(crate) use registry::NodeRegistry;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use ottla_raft::{Raft, majority};
+use ottla_runtime::task;
 
 use super::describe_dns_resolution;
-use crate::task;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// While the leader cannot reach a majority of the voters, it repeats its warning every `CHECKS_PER_WARNING * CHECK_INTERVAL`.

@@ -13,6 +13,7 @@ use ottla_remote::backup::{Backup, LogBackup};
 use ottla_remote::copy::{Progress, Wanted};
 use ottla_remote::name::{Directory, Name};
 use ottla_remote::{Error, Result};
+use ottla_runtime::task;
 use ottla_storage::fs::File;
 use ottla_storage::time::{MonoMillis, WallMillis};
 use serde::{Deserialize, Serialize};
@@ -29,7 +30,6 @@ use crate::metadata::remote::{BackupRef, RemoteLog};
 use crate::metadata::{MetadataImage, TRANSACTION_TOPIC, TopicId, is_internal, schemas};
 use crate::replica::ReplicaKey;
 use crate::replica::view::Led;
-use crate::task;
 
 /// An attempt is dropped if the broker that directs it has been silent for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);

@@ -14,6 +14,7 @@ use ottla_platform::sync::Mutex;
 use ottla_remote::manifest::Span;
 use ottla_remote::name::{Directory, Kind};
 use ottla_remote::{Error, Result};
+use ottla_runtime::task;
 use ottla_storage::fs::{File, Fs, OpenMode, StdFs, read_exact_at, write_all_at};
 use ottla_storage::{LogView, Offset};
 use tokio::time::{sleep, timeout};
@@ -25,7 +26,6 @@ use crate::broker::Broker;
 use crate::broker::remote::cache::{Need, Place, Stored};
 use crate::clock;
 use crate::replica::ReplicaKey;
-use crate::task;
 
 /// The temporary name of each new cache file. The file is unlinked at once, so it needs no cleanup
 /// after a crash.

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use ottla_remote::Result;
+use ottla_runtime::task;
 use ottla_storage::{LeaderEpoch, Offset};
 use tokio::time::sleep;
 
@@ -43,7 +44,6 @@ use crate::metadata::mirror::MirroredTopic;
 use crate::metadata::remote::RemoteChange;
 use crate::metadata::{PartitionIndex, TopicId};
 use crate::replica::ReplicaKey;
-use crate::task;
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const RETRY_AFTER: Duration = Duration::from_secs(2);

@@ -13,6 +13,7 @@ use ottla_client::remote::{
     self as orders, Action, Job, Receipt, RemoteStatus, StoredBackup, SweepReport, Ticket,
 };
 use ottla_remote::{Result, catalog};
+use ottla_runtime::task;
 use ottla_storage::pace::Backoff;
 use ottla_storage::time::{MonoMillis, WallMillis};
 use tokio::sync::{Mutex, Notify};
@@ -28,7 +29,6 @@ use crate::controller::command::RemoteError;
 use crate::duty::broker_in_charge;
 use crate::metadata::feature::Feature;
 use crate::metadata::remote::RemoteStore;
-use crate::task;
 use crate::telemetry::listing::sentences;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);

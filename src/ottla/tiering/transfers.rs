@@ -5,11 +5,11 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use ottla_remote::Window;
+use ottla_runtime::task;
 use tokio::sync::Semaphore;
 
 use super::Agent;
 use crate::clock;
-use crate::task;
 use crate::throttle::Throttle;
 
 #[derive(Default)]

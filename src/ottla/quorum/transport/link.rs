@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use ottla_platform::sync::Mutex;
 use ottla_raft::{DirectoryId, NodeId};
+use ottla_runtime::task;
 use tokio::sync::watch;
 
 use crate::metadata::BrokerId;
@@ -25,7 +26,6 @@ use crate::quorum::hello::{Hello, HelloError, KnownAddresses};
 use crate::quorum::node_id;
 use crate::quorum::roster::{AddressRoster, ClusterMatch};
 use crate::security::ClientSecurity;
-use crate::task;
 use crate::wire::private::{PrivateApi, PrivateRequest, answer_body};
 
 /// The timeout of the `Hello` call that identifies the node on a new connection.
