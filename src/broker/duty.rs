@@ -1,9 +1,9 @@
 //! Chooses the broker for work that must run once in the cluster, such as backups and the comparison of a mirror with its source.
 
-use crate::metadata::{BrokerId, MetadataImage};
+use ottla_metadata::{BrokerId, MetadataImage};
 
 /// Returns the active broker with the lowest id. Brokers with different images can disagree for a moment.
-pub(crate) fn broker_in_charge(image: &MetadataImage) -> Option<BrokerId> {
+pub fn broker_in_charge(image: &MetadataImage) -> Option<BrokerId> {
     image
         .brokers()
         .iter()

@@ -7,14 +7,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_metadata::feature::Feature;
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::fs::{self, StdFs};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
-use crate::broker::Broker;
-use crate::metadata::feature::Feature;
+use crate::Broker;
 
 const VERSION: u32 = 1;
 const BYTES_MAX: u64 = 64 << 20;
@@ -26,21 +26,22 @@ struct Content<T> {
 }
 
 /// One file of findings.
-pub(crate) struct FindingsFile<T> {
+pub struct FindingsFile<T> {
     broker: Arc<Broker>,
     name: &'static str,
     /// What the disks hold.
-    pub(crate) saved: BTreeMap<String, T>,
+    pub saved: BTreeMap<String, T>,
     is_failing: bool,
 }
 
 impl<T: PartialEq + Serialize + DeserializeOwned + Send + 'static> FindingsFile<T> {
-    pub(crate) async fn load(broker: &Arc<Broker>, name: &'static str) -> Self {
+    pub async fn load(broker: &Arc<Broker>, name: &'static str) -> Self {
         let paths = paths(broker, name);
         let read_all = move || {
             let copies = paths.iter().filter_map(|path| match read(path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    tracing::error!(path = %path.display(), %error, "cannot read the stored problems, so they are no longer reported");
+                    tracing::error!(target: "ottla::findings", path = %path.display(), %error,
+                        "cannot read the stored problems, so they are no longer reported");
                     None
                 }
                 copy => copy.ok(),
@@ -56,7 +57,7 @@ impl<T: PartialEq + Serialize + DeserializeOwned + Send + 'static> FindingsFile<
     }
 
     /// Writes the findings if they have changed. Call it at intervals, so that it tries again after a failure or an upgrade.
-    pub(crate) async fn save(&mut self, findings: BTreeMap<String, T>) {
+    pub async fn save(&mut self, findings: BTreeMap<String, T>) {
         if findings == self.saved || !self.broker.metadata.load().supports(Feature::Findings) {
             return;
         }
@@ -79,6 +80,7 @@ impl<T: PartialEq + Serialize + DeserializeOwned + Send + 'static> FindingsFile<
             (self.saved, self.is_failing) = (findings, false);
         } else if !std::mem::replace(&mut self.is_failing, true) {
             tracing::warn!(
+                target: "ottla::findings",
                 file = self.name,
                 "no data directory can store the problems, so a restart would forget them"
             );

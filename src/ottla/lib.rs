@@ -6,9 +6,7 @@
 mod checkup;
 pub mod cli;
 pub mod console;
-mod duty;
 pub mod fetcher;
-mod findings;
 pub mod http;
 mod mirror;
 pub mod monitor;
@@ -20,7 +18,6 @@ pub mod testing;
 mod tiering;
 
 pub use ottla_balance as balance;
-pub use ottla_broker as broker;
 pub use ottla_config::{self as config, pattern};
 pub use ottla_controller as controller;
 pub use ottla_coordinator as coordinator;
@@ -30,6 +27,19 @@ pub use ottla_replica::{self as replica, throttle};
 pub use ottla_security as security;
 pub use ottla_telemetry::{self as telemetry, clock};
 pub use ottla_wire as wire;
+
+// The crates below also export items that only ottla's other crates need. These lists leave them out.
+
+/// The broker, which serves the Kafka requests of clients and of other nodes.
+pub mod broker {
+    pub use ottla_broker::{
+        Broker, ToErrorCode, activity, admin, alter_partition, apply, assign_replicas, authorize,
+        backlog, client_metrics, compaction_floor, contact, context, controller_channel,
+        controller_service, core, directory_throttle, dispatch, fetch_session, handler,
+        kept_topics, lifecycle, members, metrics, mirrors, pauses, peers, purgatory, quota,
+        registry, relay, remote, repair, reply, scrub, transactions, unclean_recovery, vouch,
+    };
+}
 
 /// The version of the package and, in a release build, the commit.
 pub const VERSION: &str = env!("VERSION_AND_COMMIT");

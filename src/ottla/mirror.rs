@@ -62,6 +62,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use arc_swap::ArcSwap;
+use ottla_broker::duty::broker_in_charge;
+use ottla_broker::findings::FindingsFile;
 use ottla_runtime::task;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
@@ -69,8 +71,6 @@ use tokio::time::sleep;
 
 use crate::broker::Broker;
 use crate::broker::mirrors::{Asked, Call};
-use crate::duty::broker_in_charge;
-use crate::findings::FindingsFile;
 use crate::metadata::mirror::{Mirror, MirrorState};
 use crate::metadata::{ImageVersion, MetadataImage};
 use crate::quorum::{AddressRoster, Carriers};

@@ -148,15 +148,13 @@ fn unwrapped(text: &str) -> String {
 /// The modules of the top crate from the bottom up, each with the modules that it may import. `ottla_cli` is the command line's crate.
 const IMPORTS: &[(&str, &str)] = &[
     ("ottla_cli", ""),
-    ("duty", ""),
-    ("findings", ""),
     ("fetcher", ""),
     ("quorum", ""),
     ("relay", "quorum"),
-    ("checkup", "findings quorum"),
-    ("mirror", "duty findings fetcher quorum relay"),
-    ("monitor", "duty quorum mirror"),
-    ("tiering", "duty findings quorum relay monitor"),
+    ("checkup", "quorum"),
+    ("mirror", "fetcher quorum relay"),
+    ("monitor", "quorum mirror"),
+    ("tiering", "quorum relay monitor"),
     ("console", "ottla_cli quorum relay monitor"),
     ("http", "ottla_cli quorum relay monitor console"),
     (

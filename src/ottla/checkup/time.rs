@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::findings::FindingsFile;
 use ottla_runtime::task;
 use ottla_storage::time::WallMillis;
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,6 @@ use tokio::sync::watch;
 
 use super::calendar::{Reading, Verdict, WAIT};
 use super::{Checkups, Reporter, live_nodes};
-use crate::findings::FindingsFile;
 use crate::metadata::BrokerId;
 use crate::metadata::feature::Feature;
 use crate::telemetry::clock::{self, Jumps};

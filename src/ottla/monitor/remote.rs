@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ottla_broker::duty::broker_in_charge;
 use ottla_client::remote::{BackupStatus, BrokerStatus, RemoteStatus};
 use ottla_storage::time::WallMillis;
 
@@ -9,7 +10,6 @@ use super::catalog::Metric;
 use super::page::Page;
 use crate::broker::Broker;
 use crate::clock;
-use crate::duty::broker_in_charge;
 
 /// How many things are failing on this broker, or have failed in its last sweep.
 pub(super) fn problem_count(status: &RemoteStatus) -> usize {

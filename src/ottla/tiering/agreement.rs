@@ -1,11 +1,11 @@
 //! Compares this broker's backup settings with those of the broker in charge. A difference would otherwise show only after a
 //! failover, or when a backup cannot be decrypted.
 
+use ottla_broker::duty::broker_in_charge;
 use ottla_remote::{Error, Result};
 
 use super::steps::{Step, parsed};
 use super::{Agent, aside, local};
-use crate::duty::broker_in_charge;
 
 /// The names of the backup settings, each with a text for comparing its value between brokers. The
 /// passphrase is represented by its fingerprint.

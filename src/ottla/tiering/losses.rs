@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use ottla_broker::findings::FindingsFile;
 use ottla_platform::collect::CollectTree as _;
 use ottla_remote::manifest::Span;
 use ottla_remote::name::{Directory, Kind, Name};
@@ -15,7 +16,6 @@ use serde::{Deserialize, Serialize};
 use super::judge::losses::{is_unneeded, with_losses};
 use super::steps::{Step, parsed};
 use super::{Agent, REPORT_EVERY};
-use crate::findings::FindingsFile;
 use crate::metadata::feature::Feature;
 use crate::metadata::{PartitionIndex, TopicId};
 use crate::replica::ReplicaKey;
@@ -90,7 +90,7 @@ pub(super) async fn read_chunk(
         let step = Step::Unreadable(directory.name(Kind::Chunk, &chunk.object).to_string());
         agent
             .ask(
-                crate::duty::broker_in_charge(&agent.image()).as_slice(),
+                ottla_broker::duty::broker_in_charge(&agent.image()).as_slice(),
                 &step,
             )
             .await;

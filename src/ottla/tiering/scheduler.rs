@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ottla_broker::duty::broker_in_charge;
 use ottla_client::remote::{
     self as orders, Action, Job, Receipt, RemoteStatus, StoredBackup, SweepReport, Ticket,
 };
@@ -26,7 +27,6 @@ use super::steps::Step;
 use super::{Agent, backup, damage, local, prefix, restore, sweeps, verification};
 use crate::clock;
 use crate::controller::command::RemoteError;
-use crate::duty::broker_in_charge;
 use crate::metadata::feature::Feature;
 use crate::metadata::remote::RemoteStore;
 use crate::telemetry::listing::sentences;

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ottla_broker::duty::broker_in_charge;
 use ottla_client::remote::{BackupInfo, BackupStatus, BrokerStatus, RemoteStatus, StoredBackup};
 use ottla_remote::backup::Backup;
 
 use super::problems::Subject;
 use super::steps::{Step, parsed};
 use super::{Agent, sweeps};
-use crate::duty::broker_in_charge;
 use crate::metadata::BrokerId;
 use crate::metadata::feature::Feature;
 use crate::metadata::remote::BackupRef;

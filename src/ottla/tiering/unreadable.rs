@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ottla_broker::findings::FindingsFile;
 use ottla_platform::collect::CollectTree as _;
 use ottla_remote::manifest::Span;
 use ottla_remote::name::Directory;
@@ -16,7 +17,6 @@ use tokio::time::sleep;
 
 use super::{Agent, REPORT_EVERY};
 use crate::clock;
-use crate::findings::FindingsFile;
 use crate::metadata::{PartitionIndex, TopicId};
 use crate::replica::ReplicaKey;
 use crate::telemetry::problems::{Code, Problem};

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ottla_broker::findings::FindingsFile;
 use ottla_client::remote::VerifyReport;
 use ottla_remote::name::Name;
 use ottla_remote::verify::{Inspector, verify};
@@ -22,7 +23,6 @@ use self::conclusion::{Facts, Failure};
 use super::losses::key_of;
 use super::{Agent, damage, local, sweeps, transfers, unreadable};
 use crate::clock;
-use crate::findings::FindingsFile;
 use crate::metadata::feature::Feature;
 use crate::throttle::Throttle;
 
