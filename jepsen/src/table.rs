@@ -137,6 +137,7 @@ pub(crate) fn other_producers_batch(
 }
 
 fn draw(name: &str, keys: u64, rng: &mut Rng) -> (u64, Option<String>) {
+    debug_assert!(keys > 0);
     (rng.below(keys), rng.chance(75).then(|| name.to_owned()))
 }
 

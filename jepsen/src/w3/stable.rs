@@ -114,6 +114,7 @@ fn stuck(key: Key, last: Option<&Timed>) -> Option<Anomaly> {
 
 /// `looks` are in the order in which they began.
 fn nonmonotonic(looks: &[Timed]) -> Vec<Anomaly> {
+    debug_assert!(looks.is_sorted_by_key(|timed| timed.began));
     let mut by_end = looks.to_vec();
     by_end.sort_unstable_by_key(|timed| timed.ended);
     let mut by_end = by_end.into_iter().peekable();
