@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
+use ottla_quorum::{Carriers, broker_id, find_raft_peer, send_health_check, split_host_port};
 use ottla_raft::{Metrics, Peer, Raft};
 use ottla_runtime::task;
 use tokio::runtime::Handle;
@@ -33,7 +34,6 @@ use crate::config::agreement::{self, SIDELINE_ENABLE};
 use crate::metadata::feature::Feature;
 use crate::metadata::{BrokerId, ImageVersion, Incarnation, MetadataImage, Overrides};
 use crate::net::hosts;
-use crate::quorum::{Carriers, broker_id, find_raft_peer, split_host_port};
 use crate::telemetry::clock;
 use crate::telemetry::problems::{Code, Problem};
 use diagnosis::{BROKEN_FOR, Lasting};
@@ -214,9 +214,13 @@ impl Checkups {
             location,
             bypasses_name: hosts::detour(host, port).is_some(),
         };
-        self.carriers
-            .send_health_check(peer, &messages::encode(&call), ANSWER_WITHIN)
-            .await
+        send_health_check(
+            &self.carriers,
+            peer,
+            &messages::encode(&call),
+            ANSWER_WITHIN,
+        )
+        .await
     }
 
     /// Answers another node, if `body` is a checkup from this cluster. `source` is the caller's address, if it has authenticated.

@@ -13,19 +13,19 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_platform::sync::Mutex;
+use ottla_quorum::{Carriers, carriers_with_roster, relay};
 use ottla_runtime::task;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::LocalSet;
 
 use crate::config::{NodeConfig, Secret};
 use crate::monitor::Monitor;
-use crate::quorum::Carriers;
 use crate::security::ClientSecurity;
 
 pub use ottla_cli::Outcome;
 pub use ottla_client::RelayError;
 
-pub use crate::relay::{Relay, User};
+pub use ottla_quorum::relay::{Relay, User};
 
 /// Commands that run, or whose answers are being sent.
 const RUNNING_MAX: usize = 16;
@@ -112,7 +112,7 @@ impl Console {
         let invocation = Invocation {
             arguments,
             input,
-            relay: Relay::new(broker.clone(), carriers.clone(), user),
+            relay: relay::for_user(broker.clone(), carriers.clone(), user),
             registry_url: self.registry_url.clone(),
         };
         let (answer, answered) = oneshot::channel();
@@ -137,7 +137,7 @@ impl Console {
 
     /// Connections to the other nodes that nobody else uses. Each opens with its first request.
     pub(crate) fn new_carriers(&self) -> Carriers {
-        Carriers::with_roster(self.monitor.roster(), &self.to_quorum)
+        carriers_with_roster(self.monitor.roster(), &self.to_quorum)
     }
 
     pub(crate) const fn has_outside_registry(&self) -> bool {

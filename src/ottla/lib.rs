@@ -12,8 +12,6 @@ mod mirror;
 pub mod monitor;
 pub mod node;
 mod offline;
-pub mod quorum;
-mod relay;
 pub mod testing;
 mod tiering;
 
@@ -38,6 +36,14 @@ pub mod broker {
         controller_service, core, directory_throttle, dispatch, fetch_session, handler,
         kept_topics, lifecycle, members, metrics, mirrors, pauses, peers, purgatory, quota,
         registry, relay, remote, repair, reply, scrub, transactions, unclean_recovery, vouch,
+    };
+}
+
+/// Connects a node to the metadata quorum.
+pub mod quorum {
+    pub use ottla_quorum::{
+        BrokerConnection, BrokerDoor, CallAnswer, Carriers, ClusterIdentity, QuorumConfig,
+        QuorumError, QuorumLog, QuorumMember, ServeBrokers, WhoLeaves, node_id, peer_of,
     };
 }
 

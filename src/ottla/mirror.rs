@@ -64,6 +64,7 @@ use anyhow::{Context as _, Result};
 use arc_swap::ArcSwap;
 use ottla_broker::duty::broker_in_charge;
 use ottla_broker::findings::FindingsFile;
+use ottla_quorum::{AddressRoster, carriers_with_roster};
 use ottla_runtime::task;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
@@ -73,7 +74,6 @@ use crate::broker::Broker;
 use crate::broker::mirrors::{Asked, Call};
 use crate::metadata::mirror::{Mirror, MirrorState};
 use crate::metadata::{ImageVersion, MetadataImage};
-use crate::quorum::{AddressRoster, Carriers};
 use copier::Copier;
 use local::Local;
 use status::Scope;
@@ -114,7 +114,7 @@ impl Mirrors {
     ) -> Self {
         let (sender, calls) = mpsc::channel(CALLS_MAX);
         broker.mirrors.get_or_init(|| sender);
-        let carriers = || Carriers::with_roster(roster.clone(), &broker.security.to_quorum);
+        let carriers = || carriers_with_roster(roster.clone(), &broker.security.to_quorum);
         let local = Local::new(broker.clone(), incarnation, carriers);
         Self {
             local,

@@ -35,6 +35,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_client::remote::RemoteStatus;
 use ottla_platform::sync::Mutex;
+use ottla_quorum::{AddressRoster, Carriers, carriers_with_roster, roster_of};
 use ottla_storage::time::WallMillis;
 
 use crate::broker::Broker;
@@ -42,7 +43,6 @@ use crate::clock;
 use crate::config::NodeConfig;
 use crate::mirror::Reports;
 use crate::net::{ConnectionCounts, ConnectionQuota};
-use crate::quorum::{AddressRoster, Carriers};
 use crate::security::ClientSecurity;
 use crate::telemetry::counters::{Counter, Counters};
 use crate::telemetry::problems::{Code, Listing};
@@ -98,7 +98,7 @@ pub struct Monitor {
 impl Monitor {
     pub fn new(config: NodeConfig, counters: Arc<Counters>, to_quorum: &ClientSecurity) -> Self {
         Self {
-            carriers: Carriers::with_roster(
+            carriers: carriers_with_roster(
                 AddressRoster::new(Some(config.node_id), &config.peers),
                 to_quorum,
             ),
@@ -122,7 +122,7 @@ impl Monitor {
     }
 
     pub(crate) fn roster(&self) -> AddressRoster {
-        self.carriers.roster()
+        roster_of(&self.carriers)
     }
 
     /// Where this broker's mirrors publish their state.

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
+use ottla_quorum::QuorumError;
 use ottla_runtime::task;
 use tokio::sync::watch;
 
@@ -31,7 +32,6 @@ use crate::fetcher::Fetchers;
 use crate::metadata::{BrokerEpoch, MetadataImage, Publisher};
 use crate::monitor::Monitor;
 use crate::net::{Listener, SocketOptions};
-use crate::quorum::QuorumError;
 use crate::replica::replicas::Outbound;
 use crate::replica::{ReplicaMap, Replicas, following, isr_change, worker};
 use crate::security::access::is_enforced;

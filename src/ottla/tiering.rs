@@ -39,6 +39,8 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use ottla_client::RETRY_BACKOFF;
 use ottla_client::remote::RemoteStatus;
+use ottla_quorum::relay;
+use ottla_quorum::{Carriers, carriers_with_roster};
 use ottla_remote::{Error, Quorum, Result, Traffic, async_trait};
 use ottla_runtime::task;
 use tokio::runtime::{Builder, Runtime};
@@ -51,8 +53,6 @@ use crate::broker::remote::{Answer, Call};
 use crate::metadata::remote::{LogChange, RemoteChange};
 use crate::metadata::{ImageVersion, MetadataImage};
 use crate::monitor::Monitor;
-use crate::quorum::Carriers;
-use crate::relay::Relay;
 use crate::telemetry::problems::Reporter;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::update_remote::UpdateRemoteRequest;
@@ -96,7 +96,7 @@ impl Service {
     pub(crate) fn new(broker: &Arc<Broker>, monitor: &Monitor) -> Self {
         let (sender, calls) = mpsc::channel(CALLS_MAX);
         broker.remote.calls.get_or_init(|| sender);
-        let carriers = Carriers::with_roster(monitor.roster(), &broker.security.to_quorum);
+        let carriers = carriers_with_roster(monitor.roster(), &broker.security.to_quorum);
         let mut reporter = broker.problem_list().reporter();
         reporter.replace(Vec::new(), unchecked(has_store(broker)));
         Self {
@@ -228,7 +228,7 @@ impl Agent {
         let request = UpdateRemoteRequest {
             change: change.encode().into(),
         };
-        let mut client = Relay::node_client(&self.broker, &self.carriers, CONTROLLER_WITHIN);
+        let mut client = relay::node_client(&self.broker, &self.carriers, CONTROLLER_WITHIN);
         let unanswered = |error| local(format!("the controller has not answered: {error}"));
         let deadline = Instant::now() + CONTROLLER_WITHIN;
         loop {

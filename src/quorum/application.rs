@@ -1,13 +1,13 @@
 //! Encodes and decodes an *application*, a node's request to join the quorum, and the response to it. docs/formats/hello.md describes the
 //! layout.
 
+use ottla_metadata::node::{NodeRecord, Seat};
+use ottla_metadata::{BrokerId, ImageVersion};
+use ottla_wire::reader::Reader;
+use ottla_wire::writer::Writer;
 use uuid::Uuid;
 
 use super::hello::{Addresses, encoded_bytes_or_empty_on_error, read_addresses, write_addresses};
-use crate::metadata::node::{NodeRecord, Seat};
-use crate::metadata::{BrokerId, ImageVersion};
-use crate::wire::reader::Reader;
-use crate::wire::writer::Writer;
 
 /// A joining node's request to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,12 +12,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ottla_config::Peer;
+use ottla_metadata::BrokerId;
 use ottla_platform::collect::CollectTree as _;
 use uuid::Uuid;
 
 use super::hello::{Hello, PeersDigest};
-use crate::config::Peer;
-use crate::metadata::BrokerId;
 
 /// An entry of `--peers`, which may be this node, and the response from its address.
 #[derive(Clone, Debug)]

@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use ottla_metadata::BrokerId;
+use ottla_security::ClientSecurity;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::transport::{Peers, split_host_port};
-use crate::metadata::BrokerId;
-use crate::security::ClientSecurity;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of contacting one address.
 #[derive(Debug)]
-pub(crate) enum ProbeResult {
+pub enum ProbeResult {
     /// The connection attempt failed or timed out.
     Nobody,
     /// A process accepts connections but returned no valid `Hello`. The value is the error.
@@ -30,7 +30,7 @@ pub(crate) enum ProbeResult {
 }
 
 /// Asks all quorum addresses concurrently which node is listening there. The query changes nothing on the nodes.
-pub(crate) async fn probe_addresses(
+pub async fn probe_addresses(
     addresses: Vec<String>,
     security: &ClientSecurity,
 ) -> Vec<(String, ProbeResult)> {

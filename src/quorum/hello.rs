@@ -5,13 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_config::Peer;
+use ottla_metadata::BrokerId;
 use ottla_platform::collect::CollectTree as _;
+use ottla_wire::reader::{DecodeError, Reader};
+use ottla_wire::writer::{Segments, Writer};
 use uuid::Uuid;
-
-use crate::config::Peer;
-use crate::metadata::BrokerId;
-use crate::wire::reader::{DecodeError, Reader};
-use crate::wire::writer::{Segments, Writer};
 
 const MAGIC: i32 = i32::from_be_bytes(*b"OTHE");
 /// The format version of `Hello`. Decoders ignore it: new fields are appended, so an older node can still read the fields that it knows.

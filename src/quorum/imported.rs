@@ -9,17 +9,17 @@
 use std::io;
 use std::path::Path;
 
+use ottla_controller::MetadataMachine;
+use ottla_metadata::{Publisher, snapshot};
 use ottla_raft::{Raft, Remains};
 
 use super::bootstrap::{BootstrapStep, InitialVoter, WaitReason};
 use super::{
     PEER_POLL_INTERVAL, QuorumError, QuorumStartup, ThrottledWarning, node_id, raft_member,
 };
-use crate::controller::MetadataMachine;
-use crate::metadata::{Publisher, snapshot};
 
 /// The name of the metadata snapshot file that an import or restore writes next to the quorum's directory.
-pub(crate) const IMPORTED_METADATA_FILE: &str = "imported-metadata";
+pub const IMPORTED_METADATA_FILE: &str = "imported-metadata";
 
 impl QuorumStartup {
     /// At the first start after an import or restore, creates the quorum or waits until another node has done so. Otherwise does nothing.

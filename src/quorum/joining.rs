@@ -9,9 +9,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::{NodeConfig, Peer};
+use ottla_metadata::node::NodeRecord;
+use ottla_metadata::record::{FEATURE_MAX, FEATURE_MIN};
+use ottla_metadata::{BrokerId, ImageVersion};
 use ottla_raft::Metrics;
 use ottla_runtime::task;
+use ottla_security::ClientSecurity;
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -21,12 +27,6 @@ use super::hello::Hello;
 use super::keeper::MembershipManager;
 use super::transport::{JoinTarget, Peers};
 use super::{ThrottledWarning, raft_member};
-use crate::clock;
-use crate::config::{NodeConfig, Peer};
-use crate::metadata::node::NodeRecord;
-use crate::metadata::record::{FEATURE_MAX, FEATURE_MIN};
-use crate::metadata::{BrokerId, ImageVersion};
-use crate::security::ClientSecurity;
 
 /// The initial delay before a node repeats its request to join the quorum. The delay grows up to `CHECK_INTERVAL`.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(50);
@@ -39,7 +39,7 @@ const OBSERVERS_TO_ASK_FOR_LEADER: usize = 3;
 
 /// The leader's latest decision on this node's request for membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum AdmissionStatus {
+pub enum AdmissionStatus {
     Pending,
     /// The leader has admitted this node. The first value is the time at which this node sent its request. The second is the version of
     /// the leader's metadata.
@@ -52,7 +52,7 @@ pub(crate) enum AdmissionStatus {
 
 /// What a node needs to request membership in the quorum: its own roles and address, and the addresses to which it sends the request.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct JoinClient {
+pub struct JoinClient {
     pub(super) record: NodeRecord,
     /// The addresses of `--join`.
     pub(super) seeds: Vec<Peer>,
@@ -61,7 +61,7 @@ pub(crate) struct JoinClient {
 }
 
 impl JoinClient {
-    pub(crate) fn new(config: &NodeConfig, address: Option<String>) -> Self {
+    pub fn new(config: &NodeConfig, address: Option<String>) -> Self {
         let seeds = config.membership.join.clone();
         let mut record = NodeRecord {
             is_broker: config.roles.is_broker,
@@ -81,7 +81,7 @@ impl JoinClient {
     }
 
     /// Asks the cluster to reserve an id for this node, and retries indefinitely.
-    pub(crate) async fn request_node_id(&self, security: &ClientSecurity) -> BrokerId {
+    pub async fn request_node_id(&self, security: &ClientSecurity) -> BrokerId {
         let (connections, application) = (
             Peers::new(None, &[], security),
             JoinRequest::Id(self.record.clone()),
@@ -100,10 +100,7 @@ impl JoinClient {
 
     /// Whether any reachable node that is named in `--peers` or `--join` has this node's id among its members.
     /// This is only a query, not a request to join.
-    pub(crate) async fn any_peer_lists_this_node(
-        config: &NodeConfig,
-        security: &ClientSecurity,
-    ) -> bool {
+    pub async fn any_peer_lists_this_node(config: &NodeConfig, security: &ClientSecurity) -> bool {
         let (connections, node) = (Peers::new(None, &[], security), config.node_id);
         let peers = config.peers.iter().chain(&config.membership.join);
         for peer in peers.filter(|it| it.id != Some(node)) {

@@ -12,6 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use ottla_controller::command::AlterNodes;
+use ottla_metadata::BrokerId;
+use ottla_metadata::node::Seat;
 use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
 use ottla_raft::members::{self, Seating, Seen, Step};
@@ -24,12 +27,9 @@ use tokio::time::Instant;
 use super::bootstrap::PeerResponse;
 use super::joining::incarnation_mismatch_message;
 use super::{PeerPoller, ThrottledWarning, WhoLeaves, broker_id, node_id, raft_member};
-use crate::controller::command::AlterNodes;
-use crate::metadata::BrokerId;
-use crate::metadata::node::Seat;
 
-pub(crate) use orders::QuorumHandle;
-pub(crate) use registry::NodeRegistry;
+pub use orders::QuorumHandle;
+pub use registry::NodeRegistry;
 
 /// How often the membership task checks whether the quorum has a leader, and whether the membership needs a change.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

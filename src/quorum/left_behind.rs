@@ -16,9 +16,9 @@ use super::{PeerPoller, node_id};
 /// The other members that seem to have moved, because their address in the quorum's log is not in `--peers`. They are collected only
 /// if this node has moved too, which suggests that it belongs to a restored copy of the cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct MembersWithNewAddress {
+pub struct MembersWithNewAddress {
     stored: BTreeMap<NodeId, String>,
-    peers: Vec<crate::config::Peer>,
+    peers: Vec<ottla_config::Peer>,
     connections: Peers,
     me: Hello,
 }
@@ -52,7 +52,7 @@ impl MembersWithNewAddress {
 
     /// Returns the ids of the members whose addresses have changed. A member is left out if it answers with the same `Hello` at its old and
     /// its new address, because the two addresses are then just two names for the same node.
-    pub(crate) async fn probe_and_return_confirmed_ids(self) -> BTreeSet<NodeId> {
+    pub async fn probe_and_return_confirmed_ids(self) -> BTreeSet<NodeId> {
         let mut nodes = BTreeSet::new();
         for (node, stored) in &self.stored {
             if !self.answers_at_old_and_new_address(*node, stored).await {

@@ -1,4 +1,4 @@
-//! Connects a node to the metadata quorum. The crate in `raft/` provides consensus and its guarantees (invariants Q1 to Q4). This module
+//! Connects a node to the metadata quorum. The crate in `raft/` provides consensus and its guarantees (invariants Q1 to Q4). This crate
 //! finds or creates the quorum at startup, and provides its listener and connections.
 //!
 //! A recovery, restore or import starts a new *incarnation* of the cluster. Nodes of different incarnations refuse each other's Raft calls.
@@ -6,6 +6,8 @@
 //! - The listener starts before the quorum does, because the nodes of a new cluster find each other through it.
 //! - The leader updates the membership when disks are replaced, nodes apply to join, or an operator changes the voters.
 //! - The cluster id is stored on disk before the quorum's log is written, so a log is never opened for the wrong cluster.
+//!
+//! The public items of this crate exist for ottla's own parts and tests.
 
 mod application;
 mod bootstrap;
@@ -19,6 +21,7 @@ mod keeper;
 mod left_behind;
 mod listener;
 mod majority;
+pub mod relay;
 mod roster;
 mod transport;
 
@@ -29,38 +32,39 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::Peer;
+use ottla_metadata::BrokerId;
+use ottla_net::{ConnectionLimits, ConnectionQuota, Guard, Listener, ListenerConfig, Server};
 use ottla_platform::collect::CollectTree as _;
 use ottla_raft::members::Leaving;
 use ottla_raft::{
     ClusterId, DirectoryId, InitializeError, Member, NodeId, Raft, RaftConfig, StateMachine,
 };
 use ottla_runtime::task;
+use ottla_security::{ClientSecurity, Policy};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use crate::config::Peer;
-use crate::metadata::BrokerId;
-use crate::net::{ConnectionLimits, ConnectionQuota, Guard, Listener, ListenerConfig, Server};
-
-use crate::security::{ClientSecurity, Policy};
 use application::JoinRequest;
 use bootstrap::{BootstrapStep, PeerResponse, WaitReason};
 use hello::{Hello, PeersDigest};
 use keeper::MembershipManager;
 use transport::Peers;
 
-pub use crate::broker::members::node_id;
-pub(crate) use census::{ProbeResult, probe_addresses};
-pub(crate) use imported::IMPORTED_METADATA_FILE;
-pub(crate) use joining::{AdmissionStatus, JoinClient};
-pub(crate) use keeper::{NodeRegistry, QuorumHandle};
-pub(crate) use left_behind::MembersWithNewAddress;
+pub use census::{ProbeResult, probe_addresses};
+pub use imported::IMPORTED_METADATA_FILE;
+pub use joining::{AdmissionStatus, JoinClient};
+pub use keeper::{NodeRegistry, QuorumHandle};
+pub use left_behind::MembersWithNewAddress;
 use listener::ListenerState;
 pub use listener::{BrokerConnection, BrokerDoor, CallAnswer, ServeBrokers};
-pub(crate) use roster::AddressRoster;
-pub use transport::Carriers;
-pub(crate) use transport::{describe_dns_resolution, split_host_port};
+pub use ottla_broker::members::node_id;
+pub use roster::AddressRoster;
+use transport::describe_dns_resolution;
+pub use transport::{
+    Carriers, carriers_with_roster, roster_of, send_health_check, split_host_port,
+};
 
 /// The interval at which a starting node polls its peers.
 const PEER_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -191,7 +195,7 @@ pub type WhoLeaves = Box<dyn Fn() -> Leaving + Send + Sync>;
 pub enum QuorumError {
     /// The quorum listener failed to start.
     #[error("cannot start the quorum listener: {0}")]
-    Listen(#[from] crate::net::StartError),
+    Listen(#[from] ottla_net::StartError),
     /// The node's identity could not be stored: the disk belongs to another cluster, or a write failed.
     #[error("{0}")]
     Bind(#[source] Box<dyn Error + Send + Sync>),
@@ -280,14 +284,26 @@ pub struct QuorumMember {
     pub cluster: Uuid,
     /// The quorum listener also receives broker-to-broker calls. The node uses this handle to register the handler for those calls.
     pub door: BrokerDoor,
-    /// The members whose stored addresses are no longer in `--peers`.
-    pub(crate) left_behind: MembersWithNewAddress,
     server: Option<Server>,
-    /// The id that all members of this quorum share: at first the cluster id, and a new id after each recovery, restore or import.
-    pub(crate) quorum: Uuid,
-    pub(crate) handle: QuorumHandle,
-    pub(crate) admission: watch::Receiver<AdmissionStatus>,
+    handles: MemberHandles,
     tasks: Vec<JoinHandle<()>>,
+}
+
+/// The parts of a [`QuorumMember`] that only the node uses.
+#[derive(Clone, Debug)]
+pub struct MemberHandles {
+    /// The members whose stored addresses are no longer in `--peers`.
+    pub left_behind: MembersWithNewAddress,
+    /// The id that all members of this quorum share: at first the cluster id, and a new id after each recovery, restore or import.
+    pub quorum: Uuid,
+    pub handle: QuorumHandle,
+    pub admission: watch::Receiver<AdmissionStatus>,
+}
+
+impl MemberHandles {
+    pub fn of(member: &QuorumMember) -> Self {
+        member.handles.clone()
+    }
 }
 
 impl QuorumMember {
@@ -302,101 +318,13 @@ impl QuorumMember {
         machine: impl StateMachine,
     ) -> Result<Self, QuorumError> {
         let roster = AddressRoster::new(Some(config.node), &config.peers);
-        Self::start_with_join_support(
+        start_with_join_support(
             config,
             listener,
             machine,
             (roster, JoinClient::default(), None),
         )
         .await
-    }
-
-    /// Like `start`, but the node can also ask to join an existing cluster (`joining`) and admit other nodes (`registry`).
-    pub(crate) async fn start_with_join_support(
-        config: QuorumConfig,
-        listener: Option<Listener>,
-        machine: impl StateMachine,
-        (roster, joining, registry): (AddressRoster, JoinClient, Option<NodeRegistry>),
-    ) -> Result<Self, QuorumError> {
-        if let Some(address) = joining.address.clone().filter(|_| config.peers.is_empty()) {
-            roster.set_own_address(address);
-        }
-        let me = Hello {
-            incarnation: config.identity.incarnation(),
-            node: config.node,
-            directory: config.identity.voter().unwrap_or(config.directory),
-            cluster: config.identity.cluster(),
-            // `Elsewhere` means that this node once had a Raft log in another directory. So the cluster already has a quorum, which must
-            // not be initialized again.
-            is_initialized: config.identity.quorum_log() == QuorumLog::Elsewhere,
-            peers: PeersDigest::of(&config.peers),
-        };
-        let listener_state = ListenerState::new(me, roster.clone());
-        let limits = listener_config(config.policy.clone());
-        let visits =
-            listener::QuorumConnectionFactory(listener_state.clone(), config.policy.clone());
-        let serve = |listener| Server::start_guarded(listener, &limits, LISTENER_LIMITS, &visits);
-        let server = listener.map(serve).transpose()?;
-        let asking = PeerPoller {
-            peers: config.peers.clone(),
-            connections: Peers::with_roster(roster, &config.dialling),
-            listener_state: listener_state.clone(),
-        };
-        let mut search = QuorumStartup {
-            config,
-            listener_state,
-            asking,
-            seeds: joining.seeds.clone(),
-            raft: None,
-        };
-        let raft = search.run(machine).await?;
-        let me = search.listener_state.hello();
-        let left_behind =
-            MembersWithNewAddress::find(&raft, &search.asking, joining.address.as_deref());
-        let would_found = search.is_standalone();
-        let has_registry = registry.is_some();
-        let keeper =
-            MembershipManager::new(raft.clone(), search.asking, search.config.leaving, registry);
-        search.listener_state.set_membership_manager(&keeper);
-        let (admitted, admission) = watch::channel(AdmissionStatus::Pending);
-        task::spawn(keeper::log_leader_changes(raft.clone()));
-        let mut tasks = vec![task::spawn(majority::warn_about_lost_majority(
-            raft.clone(),
-        ))];
-        if server.is_some() {
-            tasks.push(task::spawn(keeper.clone().run()));
-            let named = joining.seeds.iter().chain(&keeper.asking.peers);
-            tasks.extend(named.map(|it| {
-                task::spawn(following::announce_cluster_to_non_member(
-                    keeper.clone(),
-                    it.address(),
-                ))
-            }));
-            tasks.push(task::spawn(following::follow_membership_changes(
-                keeper.clone(),
-                search.config.identity,
-                would_found,
-            )));
-            tasks.extend(
-                has_registry
-                    .then(|| task::spawn(joining.maintain_membership(keeper.clone(), admitted))),
-            );
-        } else {
-            tasks.push(task::spawn(following::warn_of_missing_quorum_listener(
-                raft.clone(),
-            )));
-        }
-        Ok(Self {
-            raft,
-            cluster: me.cluster.unwrap_or_default(),
-            door: BrokerDoor(search.listener_state),
-            left_behind,
-            server,
-            quorum: me.quorum_id().unwrap_or_default(),
-            handle: QuorumHandle(keeper),
-            admission,
-            tasks,
-        })
     }
 
     /// Stops this node's Raft member and the quorum listener. The Raft log is durable when this returns.
@@ -412,6 +340,98 @@ impl QuorumMember {
         }
         self.door.drop_service();
     }
+}
+
+/// Like [`QuorumMember::start`], but the node can also ask to join an existing cluster (`joining`) and admit other nodes (`registry`).
+///
+/// # Errors
+/// See [`QuorumError`].
+pub async fn start_with_join_support(
+    config: QuorumConfig,
+    listener: Option<Listener>,
+    machine: impl StateMachine,
+    (roster, joining, registry): (AddressRoster, JoinClient, Option<NodeRegistry>),
+) -> Result<QuorumMember, QuorumError> {
+    if let Some(address) = joining.address.clone().filter(|_| config.peers.is_empty()) {
+        roster.set_own_address(address);
+    }
+    let me = Hello {
+        incarnation: config.identity.incarnation(),
+        node: config.node,
+        directory: config.identity.voter().unwrap_or(config.directory),
+        cluster: config.identity.cluster(),
+        // `Elsewhere` means that this node once had a Raft log in another directory. So the cluster already has a quorum, which must
+        // not be initialized again.
+        is_initialized: config.identity.quorum_log() == QuorumLog::Elsewhere,
+        peers: PeersDigest::of(&config.peers),
+    };
+    let listener_state = ListenerState::new(me, roster.clone());
+    let limits = listener_config(config.policy.clone());
+    let visits = listener::QuorumConnectionFactory(listener_state.clone(), config.policy.clone());
+    let serve = |listener| Server::start_guarded(listener, &limits, LISTENER_LIMITS, &visits);
+    let server = listener.map(serve).transpose()?;
+    let asking = PeerPoller {
+        peers: config.peers.clone(),
+        connections: Peers::with_roster(roster, &config.dialling),
+        listener_state: listener_state.clone(),
+    };
+    let mut search = QuorumStartup {
+        config,
+        listener_state,
+        asking,
+        seeds: joining.seeds.clone(),
+        raft: None,
+    };
+    let raft = search.run(machine).await?;
+    let me = search.listener_state.hello();
+    let left_behind =
+        MembersWithNewAddress::find(&raft, &search.asking, joining.address.as_deref());
+    let would_found = search.is_standalone();
+    let has_registry = registry.is_some();
+    let keeper =
+        MembershipManager::new(raft.clone(), search.asking, search.config.leaving, registry);
+    search.listener_state.set_membership_manager(&keeper);
+    let (admitted, admission) = watch::channel(AdmissionStatus::Pending);
+    task::spawn(keeper::log_leader_changes(raft.clone()));
+    let mut tasks = vec![task::spawn(majority::warn_about_lost_majority(
+        raft.clone(),
+    ))];
+    if server.is_some() {
+        tasks.push(task::spawn(keeper.clone().run()));
+        let named = joining.seeds.iter().chain(&keeper.asking.peers);
+        tasks.extend(named.map(|it| {
+            task::spawn(following::announce_cluster_to_non_member(
+                keeper.clone(),
+                it.address(),
+            ))
+        }));
+        tasks.push(task::spawn(following::follow_membership_changes(
+            keeper.clone(),
+            search.config.identity,
+            would_found,
+        )));
+        tasks.extend(
+            has_registry
+                .then(|| task::spawn(joining.maintain_membership(keeper.clone(), admitted))),
+        );
+    } else {
+        tasks.push(task::spawn(following::warn_of_missing_quorum_listener(
+            raft.clone(),
+        )));
+    }
+    Ok(QuorumMember {
+        raft,
+        cluster: me.cluster.unwrap_or_default(),
+        door: BrokerDoor(search.listener_state),
+        server,
+        handles: MemberHandles {
+            left_behind,
+            quorum: me.quorum_id().unwrap_or_default(),
+            handle: QuorumHandle(keeper),
+            admission,
+        },
+        tasks,
+    })
 }
 
 /// Polls the nodes of `--peers` by exchanging `Hello` messages, in which each node reports its id, its disk and its cluster.
@@ -703,23 +723,26 @@ impl ThrottledWarning {
     }
 }
 
-pub(crate) fn raft_member(directory: Uuid, address: String) -> Member {
+/// The entry of the membership for the node that has this directory and quorum address.
+pub fn raft_member(directory: Uuid, address: String) -> Member {
     Member {
         directory: DirectoryId(*directory.as_bytes()),
         address,
     }
 }
 
-pub(crate) fn broker_id(node: NodeId) -> Option<BrokerId> {
+/// The inverse of [`node_id`].
+pub fn broker_id(node: NodeId) -> Option<BrokerId> {
     BrokerId::from_wire(node.0.try_into().ok()?)
 }
 
 /// Looks up another broker's quorum address and directory id in the membership.
-pub fn peer_of(broker: &crate::broker::Broker, other: BrokerId) -> Option<ottla_raft::Peer> {
+pub fn peer_of(broker: &ottla_broker::Broker, other: BrokerId) -> Option<ottla_raft::Peer> {
     find_raft_peer(broker.admin.quorum.metrics(), other)
 }
 
-pub(crate) fn find_raft_peer(
+/// Looks up a node among the voters and observers.
+pub fn find_raft_peer(
     mut quorum: ottla_raft::Metrics,
     other: BrokerId,
 ) -> Option<ottla_raft::Peer> {

@@ -23,23 +23,23 @@ use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use ottla_broker::core::Core;
+use ottla_broker::dispatch::Dispatcher;
+use ottla_broker::reply::{CloseReason, Reply, Served, Service};
+use ottla_metadata::BrokerId;
+use ottla_net::CoreStart;
 use ottla_platform::sync::Mutex;
 use ottla_raft::Raft;
+use ottla_security::{Policy, principal};
+use ottla_wire::api::ApiKey;
+use ottla_wire::header::HeaderError;
+use ottla_wire::private::{PrivateApi, PrivateRequest, encode_answer};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::hello::{Hello, PeersDigest};
 use super::keeper::MembershipManager;
 use super::roster::AddressRoster;
-use crate::broker::core::Core;
-use crate::broker::dispatch::Dispatcher;
-use crate::broker::reply::{CloseReason, Reply, Served, Service};
-use crate::metadata::BrokerId;
-use crate::net::CoreStart;
-use crate::security::{Policy, principal};
-use crate::wire::api::ApiKey;
-use crate::wire::header::HeaderError;
-use crate::wire::private::{PrivateApi, PrivateRequest, encode_answer};
 
 /// After a call from a member of an existing cluster, a node with an empty disk creates no new cluster for this long. A running member
 /// calls again well within this time.

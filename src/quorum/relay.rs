@@ -6,16 +6,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::controller_channel::{Carry as _, CarryClass, CarryError};
+use ottla_broker::{Broker, relay};
 use ottla_client::{RelayError, Relayed};
+use ottla_metadata::BrokerId;
+use ottla_metadata::acl::Operation;
+use ottla_metadata::schemas::acl_name;
+use ottla_security::authorizer::{Caller, Resource};
+use ottla_wire::relay::RelayCall;
 
-use crate::broker::controller_channel::{Carry as _, CarryClass, CarryError};
-use crate::broker::{Broker, relay};
-use crate::metadata::BrokerId;
-use crate::metadata::acl::Operation;
-use crate::metadata::schemas::acl_name;
-use crate::quorum::{Carriers, peer_of};
-use crate::security::authorizer::{Caller, Resource};
-use crate::wire::relay::RelayCall;
+use crate::{Carriers, peer_of};
 
 /// The user in whose name a relay makes its requests.
 #[derive(Clone, Debug)]
@@ -42,58 +42,59 @@ impl std::fmt::Debug for Relay {
     }
 }
 
-impl Relay {
-    /// A client whose requests this node makes in its own name.
-    pub(crate) fn node_client(
-        broker: &Arc<Broker>,
-        carriers: &Carriers,
-        timeout: Duration,
-    ) -> ottla_client::Client {
-        let user = User {
-            principal: crate::security::principal::NODE.into(),
-            address: ([0, 0, 0, 0], 0).into(),
-        };
-        ottla_client::Client::relayed(
-            Arc::new(Self::new(broker.clone(), carriers.clone(), user)),
-            timeout,
-        )
-    }
+/// A client whose requests this node makes in its own name.
+pub fn node_client(
+    broker: &Arc<Broker>,
+    carriers: &Carriers,
+    timeout: Duration,
+) -> ottla_client::Client {
+    let user = User {
+        principal: ottla_security::principal::NODE.into(),
+        address: ([0, 0, 0, 0], 0).into(),
+    };
+    ottla_client::Client::relayed(
+        Arc::new(for_user(broker.clone(), carriers.clone(), user)),
+        timeout,
+    )
+}
 
-    pub(crate) fn new(broker: Arc<Broker>, carriers: Carriers, user: User) -> Self {
-        let image = broker.metadata.image();
-        let names = broker
-            .config
-            .listeners
+/// Creates the relay for one user.
+pub fn for_user(broker: Arc<Broker>, carriers: Carriers, user: User) -> Relay {
+    let image = broker.metadata.image();
+    let names = broker
+        .config
+        .listeners
+        .iter()
+        .map(|listener| &*listener.name);
+    let mut common = names.filter(|name| {
+        image
+            .brokers()
             .iter()
-            .map(|listener| &*listener.name);
-        let mut common = names.filter(|name| {
-            image
-                .brokers()
-                .iter()
-                .all(|one| one.endpoint(name).is_some())
-        });
-        let listener = common
-            .next()
-            .unwrap_or(&broker.config.inter_broker_listener)
-            .into();
-        Self {
-            broker,
-            carriers,
-            user,
-            listener,
-        }
+            .all(|one| one.endpoint(name).is_some())
+    });
+    let listener = common
+        .next()
+        .unwrap_or(&broker.config.inter_broker_listener)
+        .into();
+    Relay {
+        broker,
+        carriers,
+        user,
+        listener,
     }
+}
 
+/// The host and port under which `relay` reaches a broker.
+pub fn address_of(relay: &Relay, id: BrokerId) -> Option<(String, u16)> {
+    let image = relay.broker.metadata.load();
+    let endpoint = image.brokers().find(id)?.endpoint(&relay.listener)?;
+    Some((endpoint.host.clone(), endpoint.port))
+}
+
+impl Relay {
     /// Host and port of the node that the command runs in.
     pub fn own_address(&self) -> (String, u16) {
-        self.address_of(self.broker.id).unwrap_or_default()
-    }
-
-    /// The host and port under which this relay reaches a broker.
-    pub(crate) fn address_of(&self, id: BrokerId) -> Option<(String, u16)> {
-        let image = self.broker.metadata.load();
-        let endpoint = image.brokers().find(id)?.endpoint(&self.listener)?;
-        Some((endpoint.host.clone(), endpoint.port))
+        address_of(self, self.broker.id).unwrap_or_default()
     }
 
     /// The response of the broker at `address` to a request, both without their sizes.
@@ -153,7 +154,7 @@ impl Relay {
 
     fn broker_at(&self, (host, port): (&str, u16)) -> Option<BrokerId> {
         let image = self.broker.metadata.load();
-        let is_there = |endpoint: &crate::metadata::record::EndpointRecord| {
+        let is_there = |endpoint: &ottla_metadata::record::EndpointRecord| {
             endpoint.host == host && endpoint.port == port
         };
         let there = image

@@ -14,6 +14,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 
+use ottla_config::Peer;
+use ottla_metadata::BrokerId;
 use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
 use ottla_raft::Metrics;
@@ -21,13 +23,11 @@ use ottla_storage::time::MonoMillis;
 
 use super::broker_id;
 use super::hello::{Addresses, Hello, KnownAddresses, PeersDigest};
-use crate::config::Peer;
-use crate::metadata::BrokerId;
 
 /// The quorum addresses that this node knows for its cluster's nodes, from `--peers` and from the membership. They are used to tell this
 /// cluster's nodes from those of a restored copy of the cluster. Clones of this struct share the addresses learned at run time.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AddressRoster {
+pub struct AddressRoster {
     /// This node's id, if it is known.
     pub(super) own: Option<BrokerId>,
     pub(super) peers: Vec<Peer>,
@@ -59,7 +59,7 @@ pub(super) enum ClusterMatch {
 }
 
 impl AddressRoster {
-    pub(crate) fn new(own: Option<BrokerId>, peers: &[Peer]) -> Self {
+    pub fn new(own: Option<BrokerId>, peers: &[Peer]) -> Self {
         let roster = Self {
             own,
             peers: peers.to_vec(),
@@ -74,7 +74,7 @@ impl AddressRoster {
     }
 
     /// The address at which other nodes reach this node's quorum listener, or `None` if it is not known yet.
-    pub(crate) fn own_address(&self) -> Option<String> {
+    pub fn own_address(&self) -> Option<String> {
         self.lock_learned_addresses().address.clone()
     }
 
@@ -83,12 +83,12 @@ impl AddressRoster {
     }
 
     /// Whether another node has recently reported that this node's host name does not resolve to its IP address.
-    pub(crate) fn is_own_dns_record_stale(&self, now: MonoMillis) -> bool {
+    pub fn is_own_dns_record_stale(&self, now: MonoMillis) -> bool {
         let until = self.lock_learned_addresses().own_name_stale_until;
         until.is_some_and(|until| now < until)
     }
 
-    pub(crate) fn set_own_dns_record_stale_until(&self, until: MonoMillis) {
+    pub fn set_own_dns_record_stale_until(&self, until: MonoMillis) {
         self.lock_learned_addresses().own_name_stale_until = Some(until);
     }
 

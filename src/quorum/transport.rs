@@ -12,22 +12,23 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::controller_channel::{Carried, Carry, CarryClass, CarryError};
+use ottla_config as config;
+use ottla_metadata::BrokerId;
+use ottla_net::peer::{PeerError, PeerLimits};
 use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
 use ottla_raft::{CallClass, CallFuture, Metrics, NodeId, Peer, Transport, TransportError};
+use ottla_security::ClientSecurity;
+use ottla_wire::private::PrivateApi;
 
 use super::hello::{Addresses, Hello, HelloError};
 use super::node_id;
 use super::roster::AddressRoster;
-use crate::broker::controller_channel::{Carried, Carry, CarryClass, CarryError};
-use crate::config;
-use crate::metadata::BrokerId;
-use crate::net::peer::{PeerError, PeerLimits};
-use crate::security::ClientSecurity;
-use crate::wire::private::PrivateApi;
 use link::{Identity, LazyConnection, OpenError};
 
-pub(crate) use link::{describe_dns_resolution, split_host_port};
+pub(crate) use link::describe_dns_resolution;
+pub use link::split_host_port;
 
 /// The limits of a connection to another node. The timeouts are long enough for several intercontinental round trips.
 const PEER_LIMITS: PeerLimits = PeerLimits {
@@ -340,40 +341,41 @@ pub struct Carriers {
 impl Carriers {
     /// Creates an empty connection pool. `named` holds the nodes of `--peers`.
     pub fn new(named: &[config::Peer], security: &ClientSecurity) -> Self {
-        Self::with_roster(Peers::new(None, named, security).roster().clone(), security)
+        carriers_with_roster(Peers::new(None, named, security).roster().clone(), security)
     }
+}
 
-    /// Like `new`, but shares the node's `roster`. Connections use the roster to tell this cluster from a restored backup of it.
-    pub(crate) fn with_roster(roster: AddressRoster, security: &ClientSecurity) -> Self {
-        Self {
-            peers: Peers::with_roster(roster.clone(), security),
-            for_orders: Peers::with_roster(roster, security),
-        }
+/// Like [`Carriers::new`], but shares the node's `roster`. Connections use the roster to tell this cluster from a restored backup of it.
+pub fn carriers_with_roster(roster: AddressRoster, security: &ClientSecurity) -> Carriers {
+    Carriers {
+        peers: Peers::with_roster(roster.clone(), security),
+        for_orders: Peers::with_roster(roster, security),
     }
+}
 
-    /// Sends a checkup (the periodic health check between two nodes) to `peer`. Returns the response, or `None` if the call fails. The
-    /// checkup travels in a `Hello` call, because older releases answer that call too.
-    pub(crate) async fn send_health_check(
-        &self,
-        peer: &Peer,
-        body: &[u8],
-        within: Duration,
-    ) -> Option<Vec<u8>> {
-        self.peers
-            .call(
-                self.peers.destination_of(peer),
-                PrivateApi::Hello,
-                body,
-                within,
-            )
-            .await
-            .ok()
-    }
+/// Sends a checkup (the periodic health check between two nodes) to `peer`. Returns the response, or `None` if the call fails. The
+/// checkup travels in a `Hello` call, because older releases answer that call too.
+pub async fn send_health_check(
+    carriers: &Carriers,
+    peer: &Peer,
+    body: &[u8],
+    within: Duration,
+) -> Option<Vec<u8>> {
+    carriers
+        .peers
+        .call(
+            carriers.peers.destination_of(peer),
+            PrivateApi::Hello,
+            body,
+            within,
+        )
+        .await
+        .ok()
+}
 
-    /// Returns the node's shared `AddressRoster` of quorum addresses, for creating further connection pools.
-    pub(crate) fn roster(&self) -> AddressRoster {
-        self.peers.roster().clone()
-    }
+/// Returns the node's shared `AddressRoster` of quorum addresses, for creating further connection pools.
+pub fn roster_of(carriers: &Carriers) -> AddressRoster {
+    carriers.peers.roster().clone()
 }
 
 impl Carry for Carriers {
@@ -414,7 +416,7 @@ mod tests {
 
     use super::super::hello::PeersDigest;
     use super::*;
-    use crate::wire::private::{PrivateRequest, encode_answer};
+    use ottla_wire::private::{PrivateRequest, encode_answer};
 
     const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 

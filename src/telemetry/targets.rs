@@ -25,6 +25,7 @@ pub(super) const CRATES: &[&str] = &[
     "metadata",
     "net",
     "platform",
+    "quorum",
     "registry",
     "remote",
     "replica",

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_platform::collect::CollectTree as _;
+use ottla_quorum::node_id;
 use ottla_raft::Term;
 use ottla_raft::members::Order;
 use ottla_runtime::task;
@@ -19,7 +20,6 @@ use crate::controller::Command;
 use crate::controller::command::Checkup;
 use crate::metadata::image::Ailment;
 use crate::metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage};
-use crate::quorum::node_id;
 use crate::telemetry::problems::{Code, Problem};
 
 /// The pause between two diagnoses for each node, because a diagnosis looks at every pair of nodes.

@@ -33,6 +33,8 @@ use ottla_cli::records::NamedSchema;
 use ottla_client::{ClientError, RETRY_BACKOFF, Said, Topics};
 use ottla_platform::memory::usable_bytes;
 use ottla_platform::sync::Mutex;
+use ottla_quorum::Carriers;
+use ottla_quorum::relay::{self, Relay, User};
 use rand::seq::IndexedRandom as _;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -49,8 +51,6 @@ use crate::metadata::acl::Operation;
 use crate::metadata::schemas::TOPIC as REGISTRY_TOPIC;
 use crate::metadata::{PartitionIndex, TopicImage, is_internal};
 use crate::monitor::Monitor;
-use crate::quorum::Carriers;
-use crate::relay::{Relay, User};
 use crate::security::authorizer::{Caller, Resource};
 use crate::wire::error_code::ErrorCode;
 use answer::Answer;
@@ -360,7 +360,11 @@ impl ProduceRoutes {
 
 impl Admitted<'_> {
     fn relay(&self, carriers: Carriers) -> Arc<Relay> {
-        Arc::new(Relay::new(self.broker.clone(), carriers, self.user.clone()))
+        Arc::new(relay::for_user(
+            self.broker.clone(),
+            carriers,
+            self.user.clone(),
+        ))
     }
 
     /// A missing topic is taken to have this broker's `num.partitions`.

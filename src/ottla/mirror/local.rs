@@ -9,6 +9,8 @@ use anyhow::{Context as _, Result, bail};
 use ottla_client::mirror::from_json;
 use ottla_client::{Client, RETRY_BACKOFF, Topics, printable};
 use ottla_platform::collect::CollectTree as _;
+use ottla_quorum::Carriers;
+use ottla_quorum::relay;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -20,8 +22,6 @@ use crate::config::registry;
 use crate::metadata::feature::Feature;
 use crate::metadata::mirror::{Mirror, MirrorChange, MirrorHistory, MirroredTopic, Standing};
 use crate::metadata::{MetadataImage, TopicImage};
-use crate::quorum::Carriers;
-use crate::relay::Relay;
 use crate::security::client::Login;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
@@ -80,7 +80,7 @@ impl Local {
     }
 
     pub(super) fn client(&self) -> Client {
-        Relay::node_client(&self.broker, &self.carriers, REQUEST_WITHIN)
+        relay::node_client(&self.broker, &self.carriers, REQUEST_WITHIN)
     }
 
     /// Submits the change that `decide` derives from the metadata. If the metadata change in the
@@ -183,7 +183,7 @@ impl Local {
     /// Asks every live broker about the partitions that it leads. The result omits the partitions
     /// of a broker that does not answer.
     pub(super) async fn gather(&self, name: Option<&str>, scope: Scope) -> Result<Gathered> {
-        let mut client = Relay::node_client(&self.broker, &self.report_carriers, REPORT_WITHIN);
+        let mut client = relay::node_client(&self.broker, &self.report_carriers, REPORT_WITHIN);
         let mut asking = JoinSet::new();
         for id in client.metadata(Topics::NONE).await?.brokers.into_keys() {
             let link = client.broker(id)?;

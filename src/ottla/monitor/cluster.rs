@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use ottla_quorum::node_id;
+
 use super::catalog::Metric;
 use super::page::Page;
 use crate::broker::Broker;
 use crate::config::Bracketed;
-use crate::quorum::node_id;
 
 /// Whether this node leads the quorum and a majority confirms it.
 pub(super) fn is_controller(broker: &Broker) -> bool {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_platform::collect::CollectTree as _;
+use ottla_quorum::{Carriers, peer_of};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -20,7 +21,6 @@ use crate::coordinator::group::census::{self, Candidate, SurveyGroups, TakeCensu
 use crate::coordinator::group::request::{Surveyed, TopicPartition};
 use crate::coordinator::partition_of;
 use crate::metadata::{BrokerId, GROUP_TOPIC, MetadataImage, PartitionIndex};
-use crate::quorum::{Carriers, peer_of};
 use crate::wire::backlog::{Backlog, POSITIONS_MAX, Position, decode_answer, encode_call};
 
 /// The time limit for all lookups: below the timeout of a scraper that comes every second.

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_quorum::{AdmissionStatus, Carriers, find_raft_peer};
 use ottla_raft::Raft;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -14,7 +15,6 @@ use crate::broker::Broker;
 use crate::broker::controller_channel::{Carry as _, CarryClass};
 use crate::metadata::Publisher;
 use crate::net::peers::{Called, Encode, Peers};
-use crate::quorum::{AdmissionStatus, Carriers, find_raft_peer};
 use crate::security::principal;
 use crate::wire::api::ApiKey;
 use crate::wire::relay::RelayCall;

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use ottla_quorum::{BrokerConnection, CallAnswer, ServeBrokers};
 
 use crate::broker::context::ConnectionContext;
 use crate::broker::controller_service::{ControllerService, encode};
@@ -18,7 +19,6 @@ use crate::broker::dispatch::{Dispatcher, is_for_controller};
 use crate::broker::{Broker, backlog, relay};
 use crate::checkup::Checkups;
 use crate::metadata::{BrokerEpoch, BrokerId};
-use crate::quorum::{BrokerConnection, CallAnswer, ServeBrokers};
 use crate::wire::envelope::{Answer, ForwardCall};
 use crate::wire::header::RequestHeader;
 use crate::wire::reader::Reader;
@@ -179,12 +179,12 @@ mod tests {
     use crate::controller::testing;
     use crate::controller::{QuorumView, Settings};
     use crate::metadata::Publisher;
-    use crate::quorum::Carriers;
     use crate::replica::replicas::Outbound;
     use crate::replica::{ReplicaMap, Replicas, following, isr_change, worker};
     use crate::wire::api::ApiKey;
     use crate::wire::envelope::Envelope;
     use crate::wire::frame::encode_request;
+    use ottla_quorum::Carriers;
 
     const CLUSTER_ID: Uuid = Uuid::from_u128(7);
     const OWN_ID: BrokerId = BrokerId::from_wire(1).unwrap();

@@ -10,6 +10,7 @@ use std::hash::Hasher as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_quorum::{ClusterIdentity, QuorumLog};
 use ottla_storage::LogId;
 use ottla_storage::fs::Fs;
 use ottla_storage::log_dir::{self, LogDir, LogDirOptions, Tuning};
@@ -22,7 +23,6 @@ use super::identity::OWN_ADDRESSES_PROPERTY;
 use crate::clock;
 use crate::config::NodeConfig;
 use crate::metadata::BrokerEpoch;
-use crate::quorum::{ClusterIdentity, QuorumLog};
 use crate::replica::replicas::ReplicaMap;
 
 /// The `meta.properties` key that marks the directory holding the quorum's log.

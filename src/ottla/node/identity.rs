@@ -6,6 +6,7 @@
 
 use std::net::{TcpListener, ToSocketAddrs};
 
+use ottla_quorum::{JoinClient, split_host_port};
 use ottla_storage::fs::Fs;
 use ottla_storage::log_dir::LogDir;
 
@@ -14,7 +15,6 @@ use super::{StartError, StopChannel, hostname, names};
 use crate::config::{Bracketed, Endpoint, NodeConfig};
 use crate::metadata::{BrokerId, Publisher};
 use crate::net::{Listener, SocketOptions};
-use crate::quorum::{JoinClient, split_host_port};
 use crate::security::Security;
 
 /// The `meta.properties` key for three comma-separated addresses of this node: the advertised quorum address, the quorum's listen address,

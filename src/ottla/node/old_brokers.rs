@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_platform::collect::CollectTree as _;
+use ottla_quorum::{MembersWithNewAddress, node_id};
 
 use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage, Publisher};
-use crate::quorum::{MembersWithNewAddress, node_id};
 
 /// How long the controller may take to fence a broker whose session has expired.
 const FENCING_DELAY_MAX: Duration = Duration::from_secs(2);

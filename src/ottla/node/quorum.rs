@@ -9,6 +9,10 @@ use std::sync::mpsc::sync_channel;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_quorum::{
+    AddressRoster, AdmissionStatus, BrokerDoor, Carriers, JoinClient, MemberHandles, NodeRegistry,
+    QuorumConfig, QuorumHandle, QuorumMember, carriers_with_roster, start_with_join_support,
+};
 use ottla_raft::members::Leaving;
 use ottla_raft::{LogIndex, NodeId, Raft};
 use ottla_runtime::task;
@@ -43,10 +47,6 @@ use crate::metadata::record::{EndpointRecord, FEATURE_MAX, FEATURE_MIN};
 use crate::metadata::{Incarnation, MetadataImage, Publisher};
 use crate::net::Listener;
 use crate::net::peers::{PeerPool, Peers};
-use crate::quorum::{
-    AddressRoster, AdmissionStatus, BrokerDoor, Carriers, JoinClient, NodeRegistry, QuorumConfig,
-    QuorumHandle, QuorumMember,
-};
 use crate::security::{ClientSecurity, Security};
 use crate::telemetry::counters::Counters;
 use crate::telemetry::steps;
@@ -424,14 +424,11 @@ async fn start_quorum_and_controller(
         controller: controller.clone(),
         replace_after,
     };
-    let carriers = Carriers::with_roster(roster.clone(), &quorum.dialling);
-    let member = QuorumMember::start_with_join_support(
-        quorum,
-        listener,
-        machine,
-        (roster, joining, Some(registry)),
-    )
-    .await?;
+    let carriers = carriers_with_roster(roster.clone(), &quorum.dialling);
+    let member =
+        start_with_join_support(quorum, listener, machine, (roster, joining, Some(registry)))
+            .await?;
+    let of_member = MemberHandles::of(&member);
     let relay_client = QuorumRelayClient {
         raft: member.raft.clone(),
         metadata: publisher.clone(),
@@ -442,8 +439,7 @@ async fn start_quorum_and_controller(
         Some(security) => Box::new(PeerPool::new(Handle::current(), security)),
         None => Box::new(relay_client.clone()),
     };
-    let stored_registrations =
-        StoredRegistrations::new(&publisher.image(), member.left_behind.clone());
+    let stored_registrations = StoredRegistrations::new(&publisher.image(), of_member.left_behind);
     if !snapshot_interval.is_zero() {
         task::spawn_local(take_snapshots_periodically(
             member.raft.clone(),
@@ -470,9 +466,9 @@ async fn start_quorum_and_controller(
     let handles = QuorumThreadHandles {
         cluster: member.cluster,
         controller,
-        incarnation: member.quorum,
-        quorum: member.handle.clone(),
-        admission: member.admission.clone(),
+        incarnation: of_member.quorum,
+        quorum: of_member.handle,
+        admission: of_member.admission,
         relay_client,
         door: member.door.clone(),
         stored_registrations,

@@ -15,6 +15,7 @@ use ottla_client::offline::recovery::{
     Execute, Inventory, Position, RecoveryReport, RecoveryRequest,
 };
 use ottla_platform::collect::CollectTree as _;
+use ottla_quorum::{broker_id, node_id, raft_member};
 use ottla_raft::{Raft, Remains};
 use ottla_storage::fs::read_all;
 use ottla_storage::journal::LogKey;
@@ -25,7 +26,6 @@ use crate::controller::MetadataMachine;
 use crate::metadata::{MetadataImage, PartitionIndex, Publisher, TopicId, snapshot};
 use crate::node::directories::format_cluster_id;
 use crate::node::{Disks, StartError, identity};
-use crate::quorum::{broker_id, node_id, raft_member};
 use disks::StoppedNode;
 use error::RecoveryError;
 

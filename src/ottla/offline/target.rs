@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow};
 use ottla_client::offline::import::Finding;
+use ottla_quorum::IMPORTED_METADATA_FILE;
 use ottla_storage::DirectoryId;
 use ottla_storage::fs::{Fs, StdFs, replace};
 use ottla_storage::import::segments;
@@ -28,7 +29,6 @@ use crate::node::directories::{
     QUORUM_INCARNATION_KEY, QUORUM_VOTER_KEY, UnfinishedOperationFlag, format_cluster_id,
     metadata_dir_index,
 };
-use crate::quorum::IMPORTED_METADATA_FILE;
 use judge::{Leftovers, Mark, is_content};
 
 /// A line for the journal of the data directory at this position.

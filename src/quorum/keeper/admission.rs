@@ -8,13 +8,13 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use ottla_controller::command::{AlterNodes, NodeError};
 use tokio::time::Instant;
 
 use super::MembershipManager;
 use super::registry::AlterNodesError;
-use crate::controller::command::{AlterNodes, NodeError};
-use crate::quorum::application::{JoinRequest, JoinResponse, JoiningNode, Outcome};
-use crate::quorum::{broker_id, describe_dns_resolution, node_id, raft_member, split_host_port};
+use crate::application::{JoinRequest, JoinResponse, JoiningNode, Outcome};
+use crate::{broker_id, describe_dns_resolution, node_id, raft_member, split_host_port};
 
 impl From<AlterNodesError> for Outcome {
     fn from(error: AlterNodesError) -> Self {
@@ -25,7 +25,7 @@ impl From<AlterNodesError> for Outcome {
 impl MembershipManager {
     /// Handles a node's encoded request to join the quorum (`application`). Returns the encoded response, or an empty vector after a
     /// failure. The work runs on the quorum's runtime, which owns the connections to other nodes.
-    pub(in crate::quorum) async fn answer(self: Arc<Self>, application: &[u8]) -> Vec<u8> {
+    pub(crate) async fn answer(self: Arc<Self>, application: &[u8]) -> Vec<u8> {
         let Some(application) = JoinRequest::decode(application) else {
             return Vec::new();
         };
@@ -35,10 +35,7 @@ impl MembershipManager {
         ruled.await.unwrap_or_default()
     }
 
-    pub(in crate::quorum) async fn answer_application(
-        &self,
-        application: JoinRequest,
-    ) -> JoinResponse {
+    pub(crate) async fn answer_application(&self, application: JoinRequest) -> JoinResponse {
         let (Ok(outcome) | Err(outcome)) = self.decide_join_request(application).await;
         let me = self.asking.listener_state.hello();
         JoinResponse {

@@ -8,17 +8,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_controller::QuorumView;
+use ottla_controller::command::AlterNodes;
+use ottla_metadata::BrokerId;
+use ottla_metadata::node::Seat;
 use ottla_raft::Metrics;
 use ottla_raft::members::{Order, OrderError};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::MembershipManager;
 use super::registry::AlterNodesError;
-use crate::controller::QuorumView;
-use crate::controller::command::AlterNodes;
-use crate::metadata::BrokerId;
-use crate::metadata::node::Seat;
-use crate::quorum::broker_id;
+use crate::broker_id;
 
 /// The polling interval while an operator's request to change the voters or the leader is in progress.
 pub(super) const OPERATOR_REQUEST_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -29,7 +29,7 @@ const OPERATOR_REQUEST_RETRY_WINDOW: Duration = Duration::from_millis(600);
 
 /// The handle through which the rest of the node reads the quorum's status and requests changes of the voters or the leader.
 #[derive(Clone)]
-pub(crate) struct QuorumHandle(pub(in crate::quorum) Arc<MembershipManager>);
+pub struct QuorumHandle(pub(crate) Arc<MembershipManager>);
 
 impl fmt::Debug for QuorumHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -67,7 +67,7 @@ impl QuorumView for QuorumHandle {
 
 impl QuorumHandle {
     /// If this node is the leader and has a suitable successor, tries to transfer the leadership. Called before a shutdown.
-    pub(crate) async fn transfer_leadership_at_shutdown(self) {
+    pub async fn transfer_leadership_at_shutdown(self) {
         let metrics = self.metrics();
         let successor = self.0.voter_selection_input().successor(&metrics);
         let Some(to) = successor.filter(|_| metrics.leader == Some(metrics.node)) else {

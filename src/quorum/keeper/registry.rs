@@ -2,25 +2,25 @@
 
 use std::time::Duration;
 
+use ottla_controller::command::{AlterNodes, NodeError};
+use ottla_controller::{ControllerError, ControllerHandle};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::node::{NodeRecord, Seat};
+use ottla_metadata::{BrokerId, Publisher};
 use ottla_platform::collect::CollectTree as _;
 use ottla_raft::members::Seating;
 use ottla_raft::{Metrics, NodeId};
 
 use super::MembershipManager;
-use crate::controller::command::{AlterNodes, NodeError};
-use crate::controller::{ControllerError, ControllerHandle};
-use crate::metadata::feature::Feature;
-use crate::metadata::node::{NodeRecord, Seat};
-use crate::metadata::{BrokerId, Publisher};
-use crate::quorum::application::JoiningNode;
-use crate::quorum::node_id;
+use crate::application::JoiningNode;
+use crate::node_id;
 
 /// Access to the node records: they are read from `metadata`, and changed through `controller`.
-pub(crate) struct NodeRegistry {
-    pub(crate) metadata: Publisher,
-    pub(crate) controller: ControllerHandle,
+pub struct NodeRegistry {
+    pub metadata: Publisher,
+    pub controller: ControllerHandle,
     /// How long a node may be silent before it is replaced as a voter, or its record is removed.
-    pub(crate) replace_after: Duration,
+    pub replace_after: Duration,
 }
 
 /// The reason why a change to the node records failed or was not confirmed.
@@ -96,7 +96,7 @@ impl NodeRegistry {
 
 impl MembershipManager {
     /// Returns the record of `node` from the local metadata, or the default record if none is stored.
-    pub(in crate::quorum) fn record(&self, node: BrokerId) -> NodeRecord {
+    pub(crate) fn record(&self, node: BrokerId) -> NodeRecord {
         let registry = self.registry.as_ref();
         registry
             .and_then(|it| it.metadata.load().node(node).cloned())
@@ -105,7 +105,7 @@ impl MembershipManager {
 
     /// Whether the `NodeRecord` that a joining node has sent matches the stored one. The `seat` field (whether the node should vote) is
     /// ignored, because a joining node does not send it.
-    pub(in crate::quorum) fn stored_record_matches(&self, applicant: &JoiningNode) -> bool {
+    pub(crate) fn stored_record_matches(&self, applicant: &JoiningNode) -> bool {
         let seat = applicant.record.seat;
         applicant.record
             == NodeRecord {

@@ -14,19 +14,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use ottla_metadata::BrokerId;
+use ottla_net::hosts;
+use ottla_net::peer::{PeerConnection, PeerError, PeerLimits};
 use ottla_platform::sync::Mutex;
 use ottla_raft::{DirectoryId, NodeId};
 use ottla_runtime::task;
+use ottla_security::ClientSecurity;
+use ottla_wire::private::{PrivateApi, PrivateRequest, answer_body};
 use tokio::sync::watch;
 
-use crate::metadata::BrokerId;
-use crate::net::hosts;
-use crate::net::peer::{PeerConnection, PeerError, PeerLimits};
-use crate::quorum::hello::{Hello, HelloError, KnownAddresses};
-use crate::quorum::node_id;
-use crate::quorum::roster::{AddressRoster, ClusterMatch};
-use crate::security::ClientSecurity;
-use crate::wire::private::{PrivateApi, PrivateRequest, answer_body};
+use crate::hello::{Hello, HelloError, KnownAddresses};
+use crate::node_id;
+use crate::roster::{AddressRoster, ClusterMatch};
 
 /// The timeout of the `Hello` call that identifies the node on a new connection.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ type ConnectAttempt = watch::Receiver<Option<ConnectResult>>;
 
 /// A node id and its directory id. A node with a wiped disk gets a new directory id, and refuses calls that carry the old directory id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(in crate::quorum) struct Identity {
+pub(crate) struct Identity {
     pub(super) node: NodeId,
     pub(super) directory: DirectoryId,
 }
@@ -66,7 +66,7 @@ pub(super) struct LazyConnection {
 
 /// The reason why a connection could not be opened. The caller's request has not been sent.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::quorum) enum OpenError {
+pub(crate) enum OpenError {
     /// Connecting to the address failed.
     #[error("{address}: {source}")]
     Connect { address: String, source: PeerError },
@@ -300,7 +300,7 @@ pub(crate) fn describe_dns_resolution(address: &str) -> String {
 }
 
 /// Splits `host:port`, and removes the brackets around an IPv6 address. A missing or invalid port becomes 0, so connecting fails later.
-pub(crate) fn split_host_port(address: &str) -> (&str, u16) {
+pub fn split_host_port(address: &str) -> (&str, u16) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     let host = host.strip_prefix('[').unwrap_or(host);
     let host = host.strip_suffix(']').unwrap_or(host);
@@ -346,7 +346,7 @@ mod tests {
     #[test]
     fn a_formatted_peer_address_splits_back_into_host_and_port() {
         for (host, written) in [("a.b", "a.b:1"), ("::1", "[::1]:1")] {
-            let peer = crate::config::Peer {
+            let peer = ottla_config::Peer {
                 id: None,
                 host: host.to_owned(),
                 port: 1,

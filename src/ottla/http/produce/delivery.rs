@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ottla_client::{Client, ClientError, HostPort, Link, RETRY_BACKOFF};
+use ottla_quorum::relay::{self, Relay};
 use ottla_storage::Offset;
 
 use super::batches::Batch;
@@ -14,7 +15,6 @@ use super::verdict::{Attempt, QUOTA_PATIENCE, Verdict, check_quota_wait};
 use crate::broker::Broker;
 use crate::clock;
 use crate::metadata::{BrokerId, PartitionIndex, TopicImage};
-use crate::relay::Relay;
 use crate::wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use crate::wire::records::Records;
 
@@ -92,7 +92,7 @@ impl Delivery<'_> {
     }
 
     fn link_to(&self, leader: Option<BrokerId>) -> Option<Link> {
-        let (host, port) = self.relay.address_of(leader?)?;
+        let (host, port) = relay::address_of(self.relay, leader?)?;
         Some(self.client.own_link(HostPort { host, port }))
     }
 

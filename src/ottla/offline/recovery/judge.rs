@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_quorum::{ProbeResult, node_id};
 use ottla_raft::{Member, NodeId};
 use ottla_storage::LogId;
 use ottla_storage::log_dir::StoredLog;
@@ -12,7 +13,6 @@ use uuid::Uuid;
 use super::error::RecoveryError;
 use crate::metadata::BrokerId;
 use crate::offline::incarnation::generation;
-use crate::quorum::{ProbeResult, node_id};
 
 /// The stopped node.
 #[derive(Clone, Copy, Debug)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_client::offline::recovery::RecoveryRequest;
 use ottla_platform::collect::CollectTree as _;
+use ottla_quorum::{ProbeResult, broker_id, probe_addresses};
 use ottla_raft::Remains;
 use uuid::Uuid;
 
@@ -13,7 +14,6 @@ use super::judge::{Neighbour, OldQuorum, Own};
 use crate::config::NodeConfig;
 use crate::metadata::{BrokerId, Publisher};
 use crate::node::StartError;
-use crate::quorum::{ProbeResult, broker_id, probe_addresses};
 use crate::security::Security;
 
 fn ask(

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use ottla_quorum::IMPORTED_METADATA_FILE;
 use ottla_storage::journal;
 
 use crate::offline::import::judge::{LOCK, log_name};
-use crate::quorum::IMPORTED_METADATA_FILE;
 
 /// The names that a directory may hold and still count as empty. The last is left by a crash during the first write.
 const HARMLESS: [&str; 4] = ["lost+found", ".DS_Store", LOCK, "meta.properties.copy.tmp"];

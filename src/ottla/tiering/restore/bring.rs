@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_quorum::relay;
 use ottla_remote::{Error, Result};
 use ottla_storage::Offset;
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,6 @@ use crate::coordinator::share::Stored;
 use crate::metadata::mirror::MirroredTopic;
 use crate::metadata::remote::RemoteChange;
 use crate::metadata::{PartitionIndex, TopicId};
-use crate::relay::Relay;
 use crate::telemetry::listing::listed;
 use crate::tiering::steps::{Step, parsed};
 use crate::tiering::{Agent, local};
@@ -229,7 +229,7 @@ async fn ask_coordinator(agent: &Agent, id: &GroupId, step: &Step) -> Result<Rep
     };
     if locate().is_none() {
         // The search for a coordinator creates `__consumer_offsets`.
-        let mut client = Relay::node_client(&agent.broker, &agent.carriers, COORDINATOR_WITHIN);
+        let mut client = relay::node_client(&agent.broker, &agent.carriers, COORDINATOR_WITHIN);
         Box::pin(client.coordinator(id.as_str()))
             .await
             .map_err(local)?;

@@ -1,11 +1,11 @@
 //! The verdicts about node 1. Each node's directory has the node's number as its id.
 
+use ottla_quorum::raft_member;
 use ottla_storage::journal::LogKey;
 
 use super::*;
 use crate::offline::fixtures::broker;
 use crate::offline::incarnation;
-use crate::quorum::raft_member;
 
 const CLUSTER: Uuid = Uuid::from_u128(99);
 
