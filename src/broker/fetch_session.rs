@@ -32,7 +32,7 @@ use ottla_telemetry::holdings::{Hold, Holder, Kind, Size};
 
 pub(crate) use last_fetch::{LastFetchCache, LastFetchCacheBudget};
 use line::FetchQueue;
-pub use line::Grant;
+pub use ottla_replica::grant::Grant;
 pub use partitions::{Offsets, Partitions, Place, Viewpoint};
 
 /// When the cache is full, a new fetch session may evict an existing session in three cases:

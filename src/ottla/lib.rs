@@ -21,7 +21,7 @@ pub use ottla_controller as controller;
 pub use ottla_coordinator as coordinator;
 pub use ottla_metadata as metadata;
 pub use ottla_net as net;
-pub use ottla_replica::{self as replica, throttle};
+pub use ottla_replica::throttle;
 pub use ottla_security as security;
 pub use ottla_telemetry::{self as telemetry, clock};
 pub use ottla_wire as wire;
@@ -44,6 +44,15 @@ pub mod quorum {
     pub use ottla_quorum::{
         BrokerConnection, BrokerDoor, CallAnswer, Carriers, ClusterIdentity, QuorumConfig,
         QuorumError, QuorumLog, QuorumMember, ServeBrokers, WhoLeaves, node_id, peer_of,
+    };
+}
+
+/// The replicas of partitions on this broker.
+pub mod replica {
+    pub use ottla_replica::{
+        Chore, OPEN_PAUSE, PartitionChange, Producers, Replica, ReplicaKey, ReplicaMap, Replicas,
+        Watching, batch_policy, combining, directory_moves, following, isr_change, mirrored, news,
+        placement, repair, replicas, request, stats, throttle, tiered, view, worker,
     };
 }
 

@@ -14,6 +14,7 @@ mod directories;
 pub mod directory_moves;
 mod driver;
 pub mod following;
+pub mod grant;
 pub mod isr_change;
 mod last_fetches;
 pub mod mirrored;

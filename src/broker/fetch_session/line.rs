@@ -8,20 +8,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Poll, Waker};
 
+use ottla_replica::grant::Grant;
+
 /// With each fetch, a follower reports how many of its earlier fetches are still unanswered. The leader caps that number at this value,
 /// because it keeps an entry in `FetchQueue::unconfirmed` for up to that many fetches.
 const IN_FLIGHT_MAX: u64 = 128;
-
-/// The flow-control window: how much a follower allows its leader to send without an acknowledgement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Grant {
-    /// How many fetches may wait at the leader. If there are more, the oldest one is answered without waiting for records.
-    pub fetch_count: u32,
-    /// The leader starts no further response while this many bytes of records are in flight.
-    pub bytes: u32,
-    /// How many earlier fetches were still unanswered when the follower sent this one.
-    pub in_flight: u32,
-}
 
 /// The queue of pending fetches, which are numbered in arrival order.
 #[derive(Debug, Default)]

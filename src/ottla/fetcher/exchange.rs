@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use ottla_replica::grant::Grant;
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::Settings;
 use super::session::{Ask, Position, Purpose};
 use super::window::FETCH_COUNT_MAX;
-use crate::broker::fetch_session::Grant;
 use crate::metadata::{BrokerEpoch, BrokerId};
 use crate::net::peer::{Awaited, PeerConnection, PeerError, PeerLimits};
 use crate::replica::{Replica, ReplicaKey};

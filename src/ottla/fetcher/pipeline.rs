@@ -7,10 +7,11 @@
 
 use std::collections::VecDeque;
 
+use ottla_replica::grant::Grant;
+
 use super::partitions::Partitions;
 use super::session::{Ask, Purpose, epoch_after};
 use super::window::{FETCH_COUNT_MAX, Window};
-use crate::broker::fetch_session::Grant;
 
 /// What a follower does next on its connection.
 #[derive(Debug, PartialEq, Eq)]
