@@ -628,7 +628,7 @@ pub enum NamedResource {
 pub enum ConfigChange {
     /// Changes only the listed keys.
     Incremental(Vec<(String, ConfigOp)>),
-    /// Replaces the resource's configs. A few keys that ottla sets itself are kept if the request omits them. Null values are rejected.
+    /// Replaces the resource's configs. A few keys that ottla sets itself are kept if the request omits them. Null values are refused.
     Replace(Vec<(String, Option<String>)>),
 }
 
@@ -800,7 +800,7 @@ pub enum AlterConfigsError {
     /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
-    /// The cluster is read-only, so it rejects changes to the topic settings that are mirrored between clusters.
+    /// The cluster is read-only, so it refuses changes to the topic settings that are mirrored between clusters.
     #[error(transparent)]
     ReadOnlyCluster(ottla_metadata::mirror::ReadOnly),
 }
@@ -895,7 +895,7 @@ pub enum BrokerState {
     Unregistered,
 }
 
-/// Why a command that names a broker and its epoch was rejected.
+/// Why a command that names a broker and its epoch was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeBrokerError {
     /// No broker with this id is registered.
@@ -967,7 +967,7 @@ impl CreateTopics {
     }
 }
 
-/// Counts the occurrences of each item, so that duplicates in a request can be rejected.
+/// Counts the occurrences of each item, so that duplicates in a request can be refused.
 pub(super) fn count_occurrences<'a, T: Ord + 'a>(
     items: impl Iterator<Item = &'a T>,
 ) -> BTreeMap<&'a T, usize> {

@@ -3,8 +3,8 @@
 //! *Deciding* a command means validating it and computing its records and its outcome. The controller's driver then commits the records.
 //!
 //! - A decision's records must apply without error to the image that they were computed from. The driver checks this, and tests rely on it.
-//! - Admin operations such as creating topics are rejected if they exceed [`Settings::operation_records_max`] records.
-//! - Work that cannot be rejected, such as fencing a broker, is split into *steps* instead. See [`Decision::is_last`].
+//! - Admin operations such as creating topics are refused if they exceed [`Settings::operation_records_max`] records.
+//! - Work that cannot be refused, such as fencing a broker, is split into *steps* instead. See [`Decision::is_last`].
 
 mod brokers;
 mod checkups;
@@ -286,7 +286,7 @@ pub fn decide(
                 .map(|()| Outcome::Balance)
         }
         Command::EndThrottles => Decision::last_step(
-            throttles::records_to_remove_unneeded_throttles(image),
+            throttles::unneeded_throttle_removals(image),
             Outcome::Balance,
         ),
         Command::RegisterBroker(command) => {
@@ -303,12 +303,11 @@ pub fn decide(
                 .map(Outcome::AssignReplicas)
         }
         Command::ReportDirectories(command) => {
-            directory_states::record_reported_directory_states(settings, image, command)
+            directory_states::record_directory_states(settings, image, command)
                 .map(Outcome::ReportDirectories)
         }
         Command::Checkup(checkup) => {
-            checkups::handle_health_or_settings_report(settings, image, checkup)
-                .map(|()| Outcome::Checkup)
+            checkups::handle_checkup(settings, image, checkup).map(|()| Outcome::Checkup)
         }
         Command::Heartbeat(command) => {
             heartbeat::handle_heartbeat(settings, image, command, sessions).map(Outcome::Heartbeat)

@@ -62,7 +62,7 @@ pub struct Driver<Q, P> {
     quorum: Q,
     publisher: Publisher,
     requests: Requests,
-    watch: FailureDetector<P>,
+    failure_detector: FailureDetector<P>,
     /// The requests that were taken from the channels and wait to be decided, in processing order.
     waiting: VecDeque<Request>,
     /// A high-priority command, such as fencing a broker, that has steps remaining. Its next step runs before any other command.
@@ -85,9 +85,9 @@ pub struct Driver<Q, P> {
     last_balance_inputs: Option<(ImageVersion, Option<LogSizes>)>,
     /// The last logged reason why replicas cannot be moved off brokers that are being decommissioned.
     decommission_error: Option<String>,
-    follow_ups: DelayedCommandTimers,
+    delayed_commands: DelayedCommandTimers,
     counters: Arc<Counters>,
-    sizes: Receiver<Option<LogSizes>>,
+    log_sizes: Receiver<Option<LogSizes>>,
 }
 
 impl<Q: Quorum, P: Prober> Driver<Q, P> {
@@ -100,14 +100,14 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         requests: Requests,
         prober: P,
     ) -> Self {
-        let watch = FailureDetector::new(node, &settings, prober);
+        let failure_detector = FailureDetector::new(node, &settings, prober);
         Self {
             node,
             settings,
             quorum,
             publisher,
             requests,
-            watch,
+            failure_detector,
             waiting: VecDeque::new(),
             unfinished: None,
             active_term: None,
@@ -117,16 +117,16 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             next_balance_at: MonoMillis::ZERO,
             last_balance_inputs: None,
             decommission_error: None,
-            follow_ups: DelayedCommandTimers::default(),
+            delayed_commands: DelayedCommandTimers::default(),
             counters: Arc::default(),
-            sizes: tokio::sync::watch::channel(None).1,
+            log_sizes: tokio::sync::watch::channel(None).1,
         }
     }
 
     /// Sets the channel from which the controller reads log sizes for balancing.
     #[must_use]
     pub fn with_sizes(mut self, sizes: Receiver<Option<LogSizes>>) -> Self {
-        self.sizes = sizes;
+        self.log_sizes = sizes;
         self
     }
 
@@ -158,8 +158,10 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             }
             let image = self.publisher.image();
             if self.observed_version.replace(image.version()) != Some(image.version()) {
-                self.watch.sessions.observe(clock::mono(), &image);
-                self.follow_ups
+                self.failure_detector
+                    .sessions
+                    .observe(clock::mono(), &image);
+                self.delayed_commands
                     .update_timers(clock::mono(), &self.settings, &image);
                 self.next_expiry_check_at = MonoMillis::ZERO;
             }
@@ -186,21 +188,23 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         // If this node was already the active controller in this term, keep the broker sessions. They are still accurate, because no other
         // controller can have received heartbeats in the same term.
         if self.sessions_term.replace(leader.term) != Some(leader.term) {
-            self.reset_sessions_and_timers();
+            self.on_new_term();
         }
         Ok(())
     }
 
-    fn reset_sessions_and_timers(&mut self) {
+    /// Restarts the brokers' sessions and the timers.
+    fn on_new_term(&mut self) {
         let (now, image) = (clock::mono(), self.publisher.image());
         self.next_balance_at = now.saturating_add(self.balance_interval(&image));
-        self.watch.restart_sessions_and_probe_brokers(now, &image);
-        self.follow_ups = DelayedCommandTimers::default();
-        self.follow_ups.update_timers(now, &self.settings, &image);
+        self.failure_detector.on_activation(now, &image);
+        self.delayed_commands = DelayedCommandTimers::default();
+        self.delayed_commands
+            .update_timers(now, &self.settings, &image);
         self.next_expiry_check_at = MonoMillis::ZERO;
         for request in &self.waiting {
             if let Command::Heartbeat(heartbeat) = &request.command {
-                self.watch.sessions.touch(now, heartbeat);
+                self.failure_detector.sessions.touch(now, heartbeat);
             }
         }
     }
@@ -267,20 +271,17 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         image: &Arc<MetadataImage>,
         requests: VecDeque<Request>,
     ) -> (DecidedGroup, VecDeque<Request>) {
-        let (settings, sessions) = (&self.settings, &self.watch.sessions);
+        let (settings, sessions) = (&self.settings, &self.failure_detector.sessions);
         if !requests
             .iter()
             .any(|it| may_involve_many_partitions(settings, image, &it.command))
         {
-            return (
-                decide_commands_until_entry_is_full(settings, image, sessions, &requests),
-                requests,
-            );
+            return (fill_group(settings, image, sessions, &requests), requests);
         }
         let (settings, image, sessions) = (settings.clone(), image.clone(), sessions.clone());
         run_blocking(move || {
             (
-                decide_commands_until_entry_is_full(&settings, &image, &sessions, &requests),
+                fill_group(&settings, &image, &sessions, &requests),
                 requests,
             )
         })
@@ -295,20 +296,20 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         group: DecidedGroup,
     ) {
         let (now, mut is_balanced) = (clock::mono(), false);
-        for (request, each) in requests.iter().zip(&group.consequences) {
-            self.log_and_count_effects(&request.command, each);
-            self.reschedule_balancing_after_command(&request.command);
-            self.watch
+        for (request, each) in requests.iter().zip(&group.effects) {
+            self.report_effects(&request.command, each);
+            self.reschedule_balancing(&request.command);
+            self.failure_detector
                 .sessions
-                .extend_session_of_requesting_broker(now, &request.command);
-            self.follow_ups
-                .postpone_throttle_removal_if_needed(now, image, &request.command);
+                .extend_for_request(now, &request.command);
+            self.delayed_commands
+                .postpone_throttle_removal(now, image, &request.command);
             if let Command::Balance(sizes) = &request.command {
                 self.last_balance_inputs = Some((image.version(), sizes.clone()));
                 is_balanced = true;
             }
         }
-        self.answer_or_requeue_requests(requests, group.decisions);
+        self.settle_requests(requests, group.decisions);
         if is_balanced {
             self.warn_if_decommission_is_blocked(image).await;
         }
@@ -389,11 +390,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         Applied::decode(&answer).ok_or(ControllerError::Internal)
     }
 
-    fn answer_or_requeue_requests(
-        &mut self,
-        requests: Vec<Request>,
-        decisions: Vec<group::Decided>,
-    ) {
+    /// Answers the requests that are complete, and queues the others again.
+    fn settle_requests(&mut self, requests: Vec<Request>, decisions: Vec<group::Decided>) {
         for (request, decision) in requests.into_iter().zip(decisions) {
             match decision {
                 group::Decided::Last(outcome) => {
@@ -418,12 +416,13 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     fn fail_all_requests(&mut self, error: ControllerError) {
         self.drain_request_queues();
-        fail_requests(self.watch.take_deferred_registrations(), error);
+        fail_requests(self.failure_detector.take_deferred_registrations(), error);
         fail_requests(self.waiting.drain(..).collect(), error);
     }
 }
 
-fn decide_commands_until_entry_is_full(
+/// Decides commands from the front of `requests` until their Raft entry is full.
+fn fill_group(
     settings: &Settings,
     image: &MetadataImage,
     sessions: &Sessions,

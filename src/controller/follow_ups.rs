@@ -52,7 +52,7 @@ impl DelayedCommandTimers {
 
     /// If `command` sets a throttle for a reassignment, postpones the next removal of unneeded throttles. The reassignment may not have
     /// started yet, and its new throttle could otherwise be removed as unneeded.
-    pub(crate) fn postpone_throttle_removal_if_needed(
+    pub(crate) fn postpone_throttle_removal(
         &mut self,
         now: MonoMillis,
         image: &MetadataImage,

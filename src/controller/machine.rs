@@ -121,7 +121,8 @@ impl MetadataMachine {
         self.mirror_writes.subscribe()
     }
 
-    fn set_and_publish_image(&mut self, index: LogIndex, image: MetadataImage) {
+    /// Makes `image` the current image, and publishes it.
+    fn publish_image(&mut self, index: LogIndex, image: MetadataImage) {
         let is_lowered = image.feature_level() < self.image.feature_level();
         self.image = Arc::new(image);
         self.publisher.publish(self.image.clone());
@@ -160,7 +161,7 @@ impl StateMachine for MetadataMachine {
         {
             return self.stop_with_fatal_error(&MachineError::Upgrade { index, reason });
         }
-        self.set_and_publish_image(index, outcome.image);
+        self.publish_image(index, outcome.image);
         if entry
             .records
             .iter()
@@ -198,7 +199,7 @@ impl StateMachine for MetadataMachine {
         let image = snapshot::decode(snapshot).inspect_err(|error: &LoadError| {
             tracing::error!(%index, %error, "the metadata snapshot can't be loaded");
         })?;
-        self.set_and_publish_image(index, image);
+        self.publish_image(index, image);
         self.mirror_writes.send_replace(());
         Ok(())
     }

@@ -131,18 +131,14 @@ impl Sessions {
                 self.renew(now, report.broker, report.epoch);
             }
             Command::Checkup(Checkup::Silent(broker, epoch)) => {
-                self.extend_session_on_first_silence_report(now, *broker, *epoch);
+                self.on_silence_report(now, *broker, *epoch);
             }
             _ => {}
         }
     }
 
-    fn extend_session_on_first_silence_report(
-        &mut self,
-        now: MonoMillis,
-        broker: BrokerId,
-        epoch: BrokerEpoch,
-    ) {
+    /// Extends the broker's session, but only at the first report since the session was last renewed.
+    fn on_silence_report(&mut self, now: MonoMillis, broker: BrokerId, epoch: BrokerEpoch) {
         let end = now.saturating_add(
             self.timeout
                 .saturating_sub(SILENCE_BEFORE_BROKER_IS_REPORTED),
@@ -159,11 +155,7 @@ impl Sessions {
     /// Extends a broker's session so that at least half a session timeout remains, if `command` is the broker's heartbeat, ISR change or
     /// directory report. A broker sends no heartbeat while it waits for the response, so a slow controller could otherwise cause the
     /// session to expire.
-    pub(crate) fn extend_session_of_requesting_broker(
-        &mut self,
-        now: MonoMillis,
-        command: &Command,
-    ) {
+    pub(crate) fn extend_for_request(&mut self, now: MonoMillis, command: &Command) {
         let (broker, epoch) = match command {
             Command::Heartbeat(heartbeat) => (heartbeat.broker, heartbeat.epoch),
             Command::AlterPartition(change) => (change.broker, change.epoch),

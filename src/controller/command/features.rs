@@ -196,7 +196,7 @@ pub enum FeatureErrorKind {
         "A mirror logs in with OAUTHBEARER or a reference to a secret: give it other credentials, or delete it."
     )]
     HasMirrorLogin,
-    /// A share group has a retry delay or an assignment mode. Older releases do not know these settings, and would reject every change to
+    /// A share group has a retry delay or an assignment mode. Older releases do not know these settings, and would refuse every change to
     /// the group's configs.
     #[error(
         "Share groups would lose their retry delays and assignment modes: unset \

@@ -10,7 +10,7 @@ pub struct UpdateMirror {
     pub change: Box<MirrorChange>,
 }
 
-/// Why a change to a mirror was rejected. No part of the change was applied.
+/// Why a change to a mirror was refused. No part of the change was applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MirrorError {
     #[error("{}", Feature::Mirrors.refusal())]

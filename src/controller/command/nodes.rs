@@ -22,7 +22,7 @@ pub enum AlterNodes {
     Forget(BrokerId),
 }
 
-/// Why an `AlterNodes` command was rejected.
+/// Why an `AlterNodes` command was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
     /// The cluster has no feature level yet.

@@ -31,7 +31,7 @@ pub struct Reassignment {
     pub replicas: Option<Vec<i32>>,
 }
 
-/// Why a reassignment was rejected.
+/// Why a reassignment was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReassignError {
     /// There is no such topic or partition.

@@ -2,7 +2,7 @@
 
 use ottla_metadata::feature::Feature;
 
-/// Why a `RemoteChange` was rejected.
+/// Why a `RemoteChange` was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RemoteError {
     #[error("{}", Feature::Remote.refusal())]

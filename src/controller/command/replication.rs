@@ -49,7 +49,7 @@ pub struct AlterPartitionOne {
     pub partition: i32,
     /// The leader epoch known to the sender.
     pub leader_epoch: i32,
-    /// The partition epoch known to the sender. The change is rejected if this is not the current partition epoch.
+    /// The partition epoch known to the sender. The change is refused if this is not the current partition epoch.
     pub partition_epoch: i32,
     /// The proposed ISR, as pairs of broker id and broker epoch. An unknown epoch is -1.
     pub isr: Vec<(i32, i64)>,

@@ -212,9 +212,9 @@ pub(super) fn fence(
     image: &MetadataImage,
     broker: &BrokerImage,
 ) -> (Vec<Record>, bool) {
-    let candidates = LeaderEligibility::new(image).with_inactive_broker(broker.id);
+    let eligibility = LeaderEligibility::new(image).with_inactive_broker(broker.id);
     let (mut records, is_last) =
-        remove_from_isrs_keeping_eligibility(settings, image, broker.id, candidates);
+        remove_from_isrs_keeping_eligibility(settings, image, broker.id, eligibility);
     if is_last && !broker.is_fenced {
         records.push(broker_change_record(broker, |change| {
             change.fenced = Some(true);
@@ -238,14 +238,14 @@ pub(super) fn unfence(
             change.in_controlled_shutdown = broker.in_controlled_shutdown.then_some(false);
         }));
     }
-    let candidates = LeaderEligibility::new(image).with_unfencing_broker(broker.id);
+    let eligibility = LeaderEligibility::new(image).with_unfencing_broker(broker.id);
     // This runs for each heartbeat of an unfenced broker, so scan the partitions only if some of them may need this broker as leader.
     let is_last = image.topics().load(broker.id).awaited == 0
         || update_matching_partitions(
             settings,
             image,
             &mut records,
-            candidates,
+            eligibility,
             |partition| partition.awaits(broker.id),
             |_| (),
         );
@@ -265,9 +265,9 @@ pub(super) fn advance_controlled_shutdown(
             change.in_controlled_shutdown = Some(true);
         }));
     }
-    let candidates = LeaderEligibility::new(image).with_stopping_broker(broker.id);
+    let eligibility = LeaderEligibility::new(image).with_stopping_broker(broker.id);
     let (moves, is_last) =
-        remove_from_isrs_keeping_eligibility(settings, image, broker.id, candidates);
+        remove_from_isrs_keeping_eligibility(settings, image, broker.id, eligibility);
     records.extend(moves);
     (records, is_last)
 }
@@ -324,7 +324,7 @@ fn remove_from_isrs_keeping_eligibility(
     settings: &Settings,
     image: &MetadataImage,
     broker: BrokerId,
-    candidates: LeaderEligibility<'_>,
+    eligibility: LeaderEligibility<'_>,
 ) -> (Vec<Record>, bool) {
     let mut records = Vec::new();
     let is_last = image.topics().load(broker).in_sync == 0
@@ -332,7 +332,7 @@ fn remove_from_isrs_keeping_eligibility(
             settings,
             image,
             &mut records,
-            candidates,
+            eligibility,
             |partition| partition.isr.contains(&broker),
             |update| update.remove_from_isr(broker),
         );
@@ -348,7 +348,7 @@ fn remove_from_isrs(
     integrity: impl Fn(&PartitionImage) -> ReplicaIntegrity,
 ) -> (Vec<Record>, bool) {
     let mut records = Vec::new();
-    let candidates = LeaderEligibility::new(image).with_inactive_broker(broker);
+    let eligibility = LeaderEligibility::new(image).with_inactive_broker(broker);
     let is_concerned = |partition: &PartitionImage| {
         partition.has_replica(broker)
             && match integrity(partition) {
@@ -379,7 +379,7 @@ fn remove_from_isrs(
         settings,
         image,
         &mut records,
-        candidates,
+        eligibility,
         is_concerned,
         leave,
     );
@@ -392,7 +392,7 @@ pub(super) fn update_matching_partitions(
     settings: &Settings,
     image: &MetadataImage,
     records: &mut Vec<Record>,
-    candidates: LeaderEligibility<'_>,
+    eligibility: LeaderEligibility<'_>,
     is_concerned: impl Fn(&PartitionImage) -> bool,
     update: impl Fn(&mut PartitionUpdate<'_>),
 ) -> bool {
@@ -405,7 +405,7 @@ pub(super) fn update_matching_partitions(
                 (min_insync, settings.allows_unclean_election(image, topic))
             });
             let mut begun =
-                PartitionUpdate::new(partition, candidates, min_insync, is_unclean_allowed);
+                PartitionUpdate::new(partition, eligibility, min_insync, is_unclean_allowed);
             update(&mut begun);
             let Some(facts) = begun.build_records(topic.id(), index) else {
                 continue;

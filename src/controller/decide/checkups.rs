@@ -14,7 +14,8 @@ use super::recovery::uncleanly_restarted_replicas;
 use super::{Decision, Settings};
 use crate::command::Checkup;
 
-pub(super) fn handle_health_or_settings_report(
+/// Decides a report on a broker's health, on synced logs, or on a node's settings.
+pub(super) fn handle_checkup(
     settings: &Settings,
     image: &MetadataImage,
     checkup: &Checkup,
@@ -23,7 +24,7 @@ pub(super) fn handle_health_or_settings_report(
         _ if !image.supports(Feature::Checkups) => None,
         Checkup::Silent(id, epoch) => registration_if_epoch_current(image, id, epoch)
             .ok()
-            .map(|_| remove_unresponsive_follower_from_isrs(settings, image, id)),
+            .map(|_| remove_silent_follower(settings, image, id)),
         Checkup::Health(id, epoch, ailment) => registration_if_epoch_current(image, id, epoch)
             .ok()
             .and_then(|broker| set_broker_health(settings, image, broker, ailment)),
@@ -70,7 +71,7 @@ fn record_syncs(image: &MetadataImage, brokers: &[BrokerId]) -> Vec<Record> {
 
 /// Removes the unresponsive broker `silent` from the ISRs in which it is a follower, but shrinks no ISR below its minimum size.
 /// The broker keeps its leaderships until its session expires, because it may still be acknowledging records that no other replica has.
-fn remove_unresponsive_follower_from_isrs(
+fn remove_silent_follower(
     settings: &Settings,
     image: &MetadataImage,
     silent: BrokerId,

@@ -62,7 +62,7 @@ pub(super) fn alter(
         if named.get(&change.resource).is_some_and(|count| *count > 1) {
             return Err(AlterConfigsError::DuplicateResource);
         }
-        let facts = alter_resource_configs(settings, (image, &records), change)?;
+        let facts = alter_resource_configs(settings, image, &records, change)?;
         if records.len() + facts.len() > settings.operation_records_max {
             return Err(OperationTooLarge {
                 max: settings.operation_records_max,
@@ -80,7 +80,7 @@ pub(super) fn alter(
         let mut after = image.clone();
         // Ignoring an error is safe: these records were just validated, and the controller checks them again before it commits them.
         let _ = after.apply_records(&records);
-        let (changes, is_all) = update_elrs_and_retry_elections(settings, &after);
+        let (changes, is_all) = on_election_config_change(settings, &after);
         if !is_all {
             return Decision {
                 records: changes,
@@ -99,11 +99,8 @@ fn is_election_config_change(record: &Record) -> bool {
 
 /// After a config change, updates the eligible leader replicas (ELR) and retries the elections of leaderless partitions.
 /// Returns the metadata records, and whether all partitions are done. If not, the caller must commit the records and call again.
-fn update_elrs_and_retry_elections(
-    settings: &Settings,
-    image: &MetadataImage,
-) -> (Vec<Record>, bool) {
-    let candidates = LeaderEligibility::new(image);
+fn on_election_config_change(settings: &Settings, image: &MetadataImage) -> (Vec<Record>, bool) {
+    let eligibility = LeaderEligibility::new(image);
     let mut changes = Vec::new();
     let is_concerned = |partition: &PartitionImage| {
         partition.leader.is_none()
@@ -114,7 +111,7 @@ fn update_elrs_and_retry_elections(
         settings,
         image,
         &mut changes,
-        candidates,
+        eligibility,
         is_concerned,
         |_| (),
     );
@@ -125,7 +122,8 @@ fn update_elrs_and_retry_elections(
 /// `earlier` holds the records for the preceding resources of the request.
 fn alter_resource_configs(
     settings: &Settings,
-    (image, earlier): (&MetadataImage, &[Record]),
+    image: &MetadataImage,
+    earlier: &[Record],
     change: &AlterResource,
 ) -> Result<Vec<Record>, AlterConfigsError> {
     let resource = resolve_resource(image, &change.resource)?;
@@ -134,21 +132,19 @@ fn alter_resource_configs(
             let problem = format!("{MARKER}={END} cannot be combined with other keys.");
             return Err(AlterConfigsError::Conflict(problem));
         }
-        return Ok(throttles::records_for_requested_throttle_removal(
-            image, &resource,
-        ));
+        return Ok(throttles::requested_removal_records(image, &resource));
     }
     let old = image.configs().find(&resource).cloned().unwrap_or_default();
     let mut new = match &change.change {
         ConfigChange::Incremental(ops) => {
-            reject_duplicate_keys(ops.iter().map(|(key, _)| key))?;
+            refuse_duplicate_keys(ops.iter().map(|(key, _)| key))?;
             apply_incremental_ops(settings, image, &resource, &old, ops)?
         }
         ConfigChange::Replace(values) => {
-            reject_duplicate_keys(values.iter().map(|(key, _)| key))?;
+            refuse_duplicate_keys(values.iter().map(|(key, _)| key))?;
             let mut new: Overrides = values
                 .iter()
-                .map(reject_null_value)
+                .map(|(key, value)| refuse_null_value(key, value.as_deref()))
                 .collect::<Result<_, _>>()?;
             // A request that replaces all configs normally removes the keys that it omits. Keep the following keys anyway, because ottla
             // sets them automatically and Kafka's tools do not know them.
@@ -188,20 +184,14 @@ fn alter_resource_configs(
                 let _ = after.apply_records(earlier);
                 after
             });
-            normalise_and_check_topic_configs(
-                settings,
-                after.as_ref().unwrap_or(image),
-                name,
-                &old,
-                &new,
-            )?
+            validated_topic_configs(settings, after.as_ref().unwrap_or(image), name, &old, &new)?
         }
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
             // Keep any existing values of these keys, because they hold internal state that clients must not change.
             for key in [CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS] {
                 new.extend(old.get(key).map(|value| (key.to_owned(), value.clone())));
             }
-            let new = normalise_and_check_broker_configs(&resource, &old, &new)?;
+            let new = validated_broker_configs(&resource, &old, &new)?;
             check_broker_config_conflicts(settings, image, &resource, &new)?;
             new
         }
@@ -236,7 +226,7 @@ fn alter_resource_configs(
     }
     let mut facts = config_diff_records(&resource, &old, &new);
     if is_for_move {
-        facts.extend(throttles::records_to_mark_throttles_temporary(
+        facts.extend(throttles::temporary_throttle_records(
             image,
             &resource,
             &change.change,
@@ -269,10 +259,10 @@ fn alter_resource_configs(
     let are_limited =
         assignments.is_some_and(|value| Assignments::parse(value) != Assignments::All);
     if are_limited && old.get(ASSIGNMENTS) != assignments {
-        check_enough_nodes_remain((image, earlier), &facts)?;
+        check_enough_nodes_remain(image, earlier, &facts)?;
     }
     if old.get(LOG_CLEANUP_POLICY) != new.get(LOG_CLEANUP_POLICY) {
-        check_no_tiered_topic_inherits_compaction((image, earlier), &facts)?;
+        check_no_tiered_topic_inherits_compaction(image, earlier, &facts)?;
     }
     if FLUSH_KEYS.iter().any(|key| old.get(*key) != new.get(*key)) {
         check_no_election_trusts_unsynced_logs(settings, image, &resource, &facts)?;
@@ -340,7 +330,8 @@ fn is_tiered_with_default_cleanup_policy(overrides: &Overrides) -> bool {
 
 /// Refuses a change of the default `log.cleanup.policy` if it would enable compaction for a tiered topic that uses this default.
 fn check_no_tiered_topic_inherits_compaction(
-    (image, earlier): (&MetadataImage, &[Record]),
+    image: &MetadataImage,
+    earlier: &[Record],
     facts: &[Record],
 ) -> Result<(), AlterConfigsError> {
     let mut after = image.clone();
@@ -387,7 +378,8 @@ fn require_feature(image: &MetadataImage, feature: Feature) -> Result<(), AlterC
 /// - Some node can vote in the quorum.
 /// - Enough brokers remain to hold the replicas.
 fn check_enough_nodes_remain(
-    (image, earlier): (&MetadataImage, &[Record]),
+    image: &MetadataImage,
+    earlier: &[Record],
     facts: &[Record],
 ) -> Result<(), AlterConfigsError> {
     require_feature(image, Feature::Reassignments)?;
@@ -415,16 +407,19 @@ fn check_enough_nodes_remain(
     check_leaving(&after)
 }
 
-fn reject_null_value(
-    (key, value): &(String, Option<String>),
+fn refuse_null_value(
+    key: &str,
+    value: Option<&str>,
 ) -> Result<(String, String), AlterConfigsError> {
     match value {
-        Some(value) => Ok((key.clone(), value.clone())),
-        None => Err(AlterConfigsError::NullValue { key: key.clone() }),
+        Some(value) => Ok((key.to_owned(), value.to_owned())),
+        None => Err(AlterConfigsError::NullValue {
+            key: key.to_owned(),
+        }),
     }
 }
 
-fn reject_duplicate_keys<'a>(
+fn refuse_duplicate_keys<'a>(
     keys: impl Iterator<Item = &'a String>,
 ) -> Result<(), AlterConfigsError> {
     match count_occurrences(keys)
@@ -565,7 +560,7 @@ fn effective_value_of_list_config(
 }
 
 /// Validates `new`, which replaces `old` as the config overrides of the topic `name`. Returns `new` in normalised form.
-pub(super) fn normalise_and_check_topic_configs(
+pub(super) fn validated_topic_configs(
     settings: &Settings,
     image: &MetadataImage,
     name: &str,
@@ -576,7 +571,7 @@ pub(super) fn normalise_and_check_topic_configs(
     if new.contains_key(BACKUP_EXCLUDE) && !image.supports(Feature::Stamps) {
         return Err(TopicConfigError::ExclusionLevel);
     }
-    super::schemas::enforce_schema_rules_on_topic_configs(image, name, &mut new)?;
+    super::schemas::enforce_schema_rules(image, name, &mut new)?;
     if super::schemas::is_dead_letter_topic_with_validation(&new)
         && !super::schemas::is_dead_letter_topic_with_validation(old)
     {
@@ -625,7 +620,8 @@ pub(super) fn normalise_and_check_topic_configs(
     Ok(new)
 }
 
-fn normalise_and_check_broker_configs(
+/// Validates `new`, which replaces `old` as the config overrides of `resource`. Returns `new` in normalised form.
+fn validated_broker_configs(
     resource: &ConfigResource,
     old: &Overrides,
     new: &Overrides,
@@ -678,7 +674,7 @@ fn normalise_and_check_broker_configs(
     Ok(checked)
 }
 
-/// Rejects broker configs that conflict with each other. The check uses this node's static configuration, because the controller does not
+/// Refuses broker configs that conflict with each other. The check uses this node's static configuration, because the controller does not
 /// know the full static configuration of other nodes.
 fn check_broker_config_conflicts(
     settings: &Settings,

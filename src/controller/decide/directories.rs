@@ -66,7 +66,7 @@ impl DirectoryAssigner<'_> {
         id: TopicId,
         partition: i32,
     ) -> Result<(), AssignReplicaError> {
-        // Reject a repeated partition. Both changes would be based on the same metadata, and would get the same partition epoch.
+        // Refuse a repeated partition. Both changes would be based on the same metadata, and would get the same partition epoch.
         if !self.seen.insert((id, partition)) {
             return Err(AssignReplicaError::Duplicate);
         }
@@ -85,17 +85,19 @@ impl DirectoryAssigner<'_> {
         }
         let mut update =
             PartitionUpdate::with_topic_settings(self.settings, self.image, topic, partition);
-        self.set_directory_and_update_isr(&mut update, partition, (known, directory));
+        self.on_directory_reported(&mut update, partition, known, directory);
         let facts = update.build_records(topic.id(), index);
         self.records.extend(facts.into_iter().flatten());
         Ok(())
     }
 
-    fn set_directory_and_update_isr(
+    /// Moves the replica from the directory `known` to `directory`, and updates the ISR and the ELRs to match.
+    fn on_directory_reported(
         &self,
         update: &mut PartitionUpdate<'_>,
         partition: &PartitionImage,
-        (known, directory): (DirectoryId, DirectoryId),
+        known: DirectoryId,
+        directory: DirectoryId,
     ) {
         let id = self.broker.id;
         let (from, to) = (Location::of(known), Location::of(directory));

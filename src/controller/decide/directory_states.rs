@@ -13,7 +13,7 @@ use crate::decide::brokers::{registration_if_epoch_current, update_matching_part
 use crate::decide::partitions::LeaderEligibility;
 use crate::decide::{Decision, Settings};
 
-pub(super) fn record_reported_directory_states(
+pub(super) fn record_directory_states(
     settings: &Settings,
     image: &MetadataImage,
     command: &ReportDirectories,

@@ -73,7 +73,7 @@ pub(super) fn run_periodic_balancing(
 ) -> Decision<()> {
     let mut records = spread::start_automatic_moves(settings, image, sizes);
     if records.is_empty() {
-        records = super::growth::start_reassignments_to_add_replicas(settings, image);
+        records = super::growth::grow_topics(settings, image);
     }
     if !records.is_empty() {
         // Commit the new assignments first. `is_last: false` makes the controller call this function again, to hold the elections.

@@ -134,7 +134,7 @@ fn update_feature_level(
         FeatureChange::Upgrade if wanted < current => return Err(FeatureErrorKind::Lower),
         FeatureChange::Upgrade => Vec::new(),
         _ if wanted > current => return Err(FeatureErrorKind::Higher),
-        change => downgrade::check_downgrade_and_build_removals(image, wanted, change)?,
+        change => downgrade::plan_downgrade(image, wanted, change)?,
     };
     records.push(feature_level_record(wanted));
     Ok(records)

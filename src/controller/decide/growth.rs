@@ -21,7 +21,8 @@ const TARGET_REPLICA_COUNT: usize = 3;
 pub(super) fn build_enable_growth_record(
     settings: &Settings,
     image: &MetadataImage,
-    (id, topic): (TopicId, &NewTopic),
+    id: TopicId,
+    topic: &NewTopic,
     factor: usize,
 ) -> Option<Record> {
     let is_chosen = topic.replication_factor != -1
@@ -51,10 +52,7 @@ pub(super) fn build_disable_growth_record(topic: TopicId) -> Record {
 
 /// Raises the replication factor of the topics in `image.growing_topics()`. A partition with too few replicas gets a reassignment that
 /// adds one replica. A topic is taken off that list once all its partitions have at least `TARGET_REPLICA_COUNT` replicas.
-pub(super) fn start_reassignments_to_add_replicas(
-    settings: &Settings,
-    image: &MetadataImage,
-) -> Vec<Record> {
+pub(super) fn grow_topics(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
     let takes_replicas = |it: &&BrokerImage| {
         it.is_active()
             && image.assignments(it.id) != Assignments::Nothing

@@ -1,6 +1,6 @@
 //! Handles broker heartbeats. The broker's current state and the heartbeat's flags determine the broker's next state.
 //!
-//! - A heartbeat with an outdated broker epoch is rejected and has no effect.
+//! - A heartbeat with an outdated broker epoch is refused and has no effect.
 //! - Newly failed directories are removed first, in a separate commit. The heartbeat is then evaluated again on the updated metadata.
 //! - A controlled shutdown normally completes once the broker leads no partition, and the active brokers have seen the leader changes.
 

@@ -66,7 +66,7 @@ impl AlterPartitionHandler<'_> {
         id: TopicId,
         wanted: &AlterPartitionOne,
     ) -> Result<AlteredPartition, AlterPartitionError> {
-        // Reject a repeated partition. Both changes would be based on the same metadata, and would get the same partition epoch.
+        // Refuse a repeated partition. Both changes would be based on the same metadata, and would get the same partition epoch.
         if !self.seen.insert((id, wanted.partition)) {
             return Err(AlterPartitionError::Duplicate);
         }
@@ -153,8 +153,8 @@ impl AlterPartitionHandler<'_> {
                 let is_seen = epoch == -1 || epoch == found.epoch.get();
                 // A leader that is handing over its leadership stays eligible even during its shutdown. It can then still shrink
                 // the ISR to drop a slow follower that delays the handover.
-                let is_asked = broker == self.sender && partition.is_handing_over;
-                (found.is_active() || is_asked) && is_seen && is_online
+                let is_handing_over = broker == self.sender && partition.is_handing_over;
+                (found.is_active() || is_handing_over) && is_seen && is_online
             });
             if !is_eligible || self.image.is_kept_out(topic, partition, broker) {
                 return Err(AlterPartitionError::IneligibleReplica { broker });

@@ -136,7 +136,7 @@ pub(super) fn alter_deleted_topics(
             id,
             producer_id,
             marker,
-        } => Ok(Vec::from_iter(build_deferred_txn_marker_record(
+        } => Ok(Vec::from_iter(deferred_marker_record(
             image,
             *id,
             *producer_id,
@@ -162,7 +162,7 @@ pub(super) fn alter_deleted_topics(
 
 /// Returns the record that stores a transaction marker for a deleted topic. Only a producer's first marker after the deletion is stored,
 /// because the producer's later transactions wrote to a newer topic with the same name.
-fn build_deferred_txn_marker_record(
+fn deferred_marker_record(
     image: &MetadataImage,
     id: TopicId,
     producer_id: i64,
@@ -212,7 +212,7 @@ fn restore_topic(
         name: name.to_owned(),
     }];
     for (index, partition) in kept.partitions() {
-        let change = build_change_clearing_leader_and_isr(image, deletion, index, partition);
+        let change = restored_partition_change(image, deletion, index, partition);
         let change = change.ok_or_else(|| KeptTopicError::NoReplica(index.get()))?;
         records.push(Record::PartitionChange(change));
     }
@@ -253,7 +253,7 @@ fn restore_topic(
 /// - No replica remains.
 /// - All members of the ISR, the ELR and the last known ELR have left.
 /// - An epoch would overflow.
-fn build_change_clearing_leader_and_isr(
+fn restored_partition_change(
     image: &MetadataImage,
     deletion: &Deletion,
     index: PartitionIndex,

@@ -1,6 +1,6 @@
 //! Validates a broker's change to a mirror and turns it into records (decision 0037).
 //!
-//! - A change names the revision of the mirrors' metadata that the broker saw. It is rejected if that revision is no longer current.
+//! - A change names the revision of the mirrors' metadata that the broker saw. It is refused if that revision is no longer current.
 //! - Invariant X2: a mirrored partition's leader epoch is above every leader epoch of the source partition. The leader epoch also rises
 //!   whenever the topic enters another `Phase`, for example when it is promoted (made writable).
 
@@ -334,7 +334,7 @@ impl MirrorChangePlan<'_> {
             ));
         }
         let old = self.image.topic_overrides(id).cloned().unwrap_or_default();
-        let new = configs::normalise_and_check_topic_configs(
+        let new = configs::validated_topic_configs(
             self.settings,
             &self.image,
             &source.name,

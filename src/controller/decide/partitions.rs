@@ -119,7 +119,7 @@ impl<'a> LeaderEligibility<'a> {
         is_active.then_some(registration)
     }
 
-    fn feature_level_supports_log_reports(self) -> bool {
+    fn supports_log_reports(self) -> bool {
         self.image.supports(Feature::Repair)
     }
 }
@@ -128,7 +128,7 @@ impl<'a> LeaderEligibility<'a> {
 #[derive(Clone, Debug)]
 pub(super) struct PartitionUpdate<'a> {
     old: &'a PartitionImage,
-    candidates: LeaderEligibility<'a>,
+    eligibility: LeaderEligibility<'a>,
     isr: Vec<BrokerId>,
     elr: Vec<BrokerId>,
     last_known_elr: Vec<BrokerId>,
@@ -170,13 +170,13 @@ impl<'a> PartitionUpdate<'a> {
     /// Starts an update from the partition's current state.
     pub(super) fn new(
         old: &'a PartitionImage,
-        candidates: LeaderEligibility<'a>,
+        eligibility: LeaderEligibility<'a>,
         min_insync_replicas: MinInsyncReplicas,
         is_unclean_election_allowed: bool,
     ) -> Self {
         Self {
             old,
-            candidates,
+            eligibility,
             isr: old.isr.clone(),
             elr: old.elr.clone(),
             last_known_elr: old.last_known_elr.clone(),
@@ -252,7 +252,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Whether electing a replica from outside the ISR and the ELR requires a comparison of the logs, which the `recovery` module does.
     pub(super) fn unclean_election_needs_log_comparison(&self) -> bool {
-        self.candidates.feature_level_supports_log_reports() && self.replicas.len() > 1
+        self.eligibility.supports_log_reports() && self.replicas.len() > 1
     }
 
     /// Sets the directory that holds the broker's replica.
@@ -271,7 +271,7 @@ impl<'a> PartitionUpdate<'a> {
         self.adding = adding.copied().collect();
         self.removing = removing;
         for added in &self.adding {
-            let directory = sole_directory_of_broker(self.candidates.image, *added);
+            let directory = sole_directory_of_broker(self.eligibility.image, *added);
             self.moved
                 .extend(directory.map(|directory| (*added, directory)));
         }
@@ -280,7 +280,7 @@ impl<'a> PartitionUpdate<'a> {
     /// Cancels a reassignment, so that the partition returns to its old replicas. Returns `false` if that is unsafe, because the partition
     /// could lose acknowledged records or be unable to elect a leader. `self` contains the cancellation even then.
     pub(super) fn cancel_reassignment(&mut self) -> bool {
-        if self.try_reassign_back_to_old_replicas() {
+        if self.try_reverse_reassignment() {
             return true;
         }
         let adding = std::mem::take(&mut self.adding);
@@ -370,9 +370,9 @@ impl<'a> PartitionUpdate<'a> {
             || change.removing.is_some()
             || change.leader.is_some()
             || change.recovering.is_some();
-        let is_asked = self.handover == HandoverState::Asked;
-        let stays_asked = old.is_handing_over && !is_new_leader;
-        let handover = (is_asked != stays_asked).then_some(is_asked);
+        let is_requested = self.handover == HandoverState::Requested;
+        let stays_requested = old.is_handing_over && !is_new_leader;
+        let handover = (is_requested != stays_requested).then_some(is_requested);
         (is_different || handover.is_some()).then_some(PartitionRecords { change, handover })
     }
 
@@ -454,7 +454,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     fn is_on_full_disk(&self, broker: BrokerId) -> bool {
-        self.candidates
+        self.eligibility
             .image
             .is_full(broker, self.directory_of(broker))
     }
@@ -487,7 +487,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     fn is_unhealthy(&self, broker: BrokerId) -> bool {
-        self.candidates.image.ailment(broker).is_some()
+        self.eligibility.image.ailment(broker).is_some()
     }
 
     /// Removes slow or poorly connected brokers from the ISR, as long as enough members remain and a healthy member can lead. Replicas that
@@ -497,7 +497,7 @@ impl<'a> PartitionUpdate<'a> {
             .isr
             .iter()
             .find(|id| self.is_unhealthy(**id) && !self.adding.contains(id))
-            && self.isr.len() > self.candidates.image.isr_floor(topic).max(self.min_isr())
+            && self.isr.len() > self.eligibility.image.isr_floor(topic).max(self.min_isr())
             && self
                 .isr
                 .iter()
@@ -516,9 +516,9 @@ impl<'a> PartitionUpdate<'a> {
             self.is_on_full_disk(id)
                 && self.isr.contains(&id)
                 && self.is_active_and_online(id)
-                && self.candidates.should_get_leaderships(id)
+                && self.eligibility.should_get_leaderships(id)
         };
-        let topics = self.candidates.image.topics();
+        let topics = self.eligibility.image.topics();
         self.leader.is_some_and(stays)
             && topics.by_id(topic).is_some_and(|it| is_internal(it.name()))
     }
@@ -587,7 +587,7 @@ impl<'a> PartitionUpdate<'a> {
         });
         let last_leader = self.old.leader.or_else(|| self.old.isr.first().copied());
         let last_leader = last_leader.filter(|_| self.isr.is_empty() && !self.old.isr.is_empty());
-        if self.candidates.feature_level_supports_log_reports() {
+        if self.eligibility.supports_log_reports() {
             self.update_last_known_elr(last_leader);
         } else {
             self.update_legacy_last_known_elr(last_leader);
@@ -629,7 +629,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     fn elect_leader(&mut self) {
-        let is_wanted = |id: &BrokerId| self.candidates.should_get_leaderships(*id);
+        let is_wanted = |id: &BrokerId| self.eligibility.should_get_leaderships(*id);
         let is_fit = |id: BrokerId| {
             self.is_electable(id)
                 && !(self.is_on_full_disk(id) && self.has_electable_replica_with_disk_space())
@@ -671,7 +671,7 @@ impl<'a> PartitionUpdate<'a> {
         // The leader comes from the ELR, so no other replica is in sync with it yet.
         self.isr = vec![leader];
         self.elr.retain(|member| *member != leader);
-        let is_kept = self.candidates.feature_level_supports_log_reports();
+        let is_kept = self.eligibility.supports_log_reports();
         self.last_known_elr
             .retain(|member| is_kept && *member != leader);
         if self.isr.len() >= self.min_isr() {
@@ -726,13 +726,13 @@ impl<'a> PartitionUpdate<'a> {
     fn can_lead_as_last_resort(&self, broker: BrokerId) -> bool {
         let directory = self.directory_of(broker);
         self.replicas.contains(&broker)
-            && self.candidates.can_lead_as_last_resort(broker, directory)
+            && self.eligibility.can_lead_as_last_resort(broker, directory)
     }
 
     fn is_active_and_online(&self, broker: BrokerId) -> bool {
         self.replicas.contains(&broker)
             && self
-                .candidates
+                .eligibility
                 .is_active_and_online(broker, self.directory_of(broker))
     }
 }

@@ -109,7 +109,7 @@ pub(crate) fn log_report_if_current<'a>(
 }
 
 /// The replicas that were last known to hold all acknowledged records.
-fn last_known_elr_and_elr_members(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
+fn last_known_complete_replicas(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
     partition
         .last_known_elr
         .iter()
@@ -129,7 +129,7 @@ fn candidate_logs<'a>(
         let mut log = Candidate::new(it.last_epoch, &it.epochs, it.high_watermark, it.log_end);
         log.is_intact = it.is_intact && !partition.is_damaged(it.broker);
         log.is_in_doubt = it.is_in_doubt;
-        log.is_member = last_known_elr_and_elr_members(partition).any(|id| id == it.broker);
+        log.is_member = last_known_complete_replicas(partition).any(|id| id == it.broker);
         log.is_wanted = LeaderEligibility::new(image).should_get_leaderships(it.broker);
         (it.broker, log)
     });
@@ -182,7 +182,7 @@ pub(crate) fn replica_to_elect(
         .any(|(_, log)| log.is_member && !(policy.is_flushed && log.is_in_doubt));
     let is_complete = logs.len() == partition.replicas.len()
         || (has_credible_member
-            && last_known_elr_and_elr_members(partition).all(has_answered)
+            && last_known_complete_replicas(partition).all(has_answered)
             && all_active_answered
             && is_grace_over);
     let has_synced_member = some_log_has_all_acked_records(image, partition, policy, &logs);
@@ -220,7 +220,7 @@ pub(crate) fn partitions_with_lossless_election(
             command.is_chosen,
         );
         let logs = candidate_logs(image, partition, &one.reports);
-        let has_all_members = last_known_elr_and_elr_members(partition)
+        let has_all_members = last_known_complete_replicas(partition)
             .all(|id| logs.iter().any(|(broker, _)| *broker == id));
         let has_sound_member = logs
             .iter()
@@ -257,9 +257,15 @@ pub(super) fn recover_partitions(
         );
         if let Some(leader) = replica_to_elect(image, partition, policy, &logs.reports, logs.waited)
         {
-            let place = (&**topic, logs.partition, &**partition);
-            let elected =
-                forced_election_records(settings, image, place, leader, policy.is_unclean_allowed);
+            let elected = forced_election_records(
+                settings,
+                image,
+                topic,
+                logs.partition,
+                partition,
+                leader,
+                policy.is_unclean_allowed,
+            );
             records.extend(elected.into_iter().flat_map(|(records, _)| records));
         }
     }
@@ -301,7 +307,7 @@ fn records_to_elect_replica(
     if !available_replicas(image, partition).any(|id| id == leader) {
         return Err(ElectReplicaError::NotAvailable(leader));
     }
-    forced_election_records(settings, image, (topic, index, partition), leader, true)
+    forced_election_records(settings, image, topic, index, partition, leader, true)
         .ok_or(ElectReplicaError::NoEpochLeft)
 }
 
@@ -310,7 +316,9 @@ fn records_to_elect_replica(
 fn forced_election_records(
     settings: &Settings,
     image: &MetadataImage,
-    (topic, index, partition): (&TopicImage, PartitionIndex, &PartitionImage),
+    topic: &TopicImage,
+    index: PartitionIndex,
+    partition: &PartitionImage,
     leader: BrokerId,
     is_chosen: bool,
 ) -> Option<(Vec<Record>, LeaderEpoch)> {

@@ -52,7 +52,7 @@ fn records_for_change(
             if store.id.take().as_ref() != Some(id) || store.is_held || image.remote().is_in_use() {
                 return Err(RemoteError::Outdated);
             }
-            // Uploads to the old prefix in the object store may still be running. Reject them by raising `fence`, which is the lowest store
+            // Uploads to the old prefix in the object store may still be running. Refuse them by raising `fence`, which is the lowest store
             // generation that an upload may carry.
             store.generation += 1;
             store.fence = store.generation;
@@ -69,7 +69,7 @@ fn records_for_change(
                 .ok_or(RemoteError::Invalid)?;
             records.push(Record::of_remote_log(
                 key,
-                remote_log_after_change(image, &store, key, *leader_epoch, change)?,
+                remote_log_after_change(image, &store, key.0, key.1, *leader_epoch, change)?,
             ));
             // After a quorum recovery, the leader may have found uploads that the metadata had lost, so the remote log may now end
             // beyond the local log. Start a new leader epoch, which makes the leader continue from the end of the remote log
@@ -95,7 +95,7 @@ fn records_for_change(
         }
         RemoteChange::AddBackup { backup, basis } => {
             let moments = || image.remote().backups().map(|it| it.object.number);
-            // Reject the backup in two cases:
+            // Refuse the backup in two cases:
             //
             // - A sweep (a deletion of unused objects) started while the backup ran. It may have deleted objects that the backup needs.
             // - `basis`, the backup on which this one builds, is not the latest. Sweeps assume that each backup builds on the previous one.
@@ -104,7 +104,7 @@ fn records_for_change(
             }
             // Drop any existing backups that are dated after the new one, because the clock was probably wrong when they were taken.
             // However, if two or more backups exist and all are dated later, it is more likely that the clock is wrong now. In that
-            // case, reject the new backup instead.
+            // case, refuse the new backup instead.
             records.extend(
                 moments()
                     .filter(|it| *it > backup.object.number)
@@ -148,7 +148,7 @@ fn records_for_change(
         }
         _ if !image.supports(Feature::Stamps) => return Err(RemoteError::StampsLevel),
         RemoteChange::Stamp { base, next } => {
-            return history::compare_and_set_object_store_token(image, *base, *next);
+            return history::compare_and_set_stamp(image, *base, *next);
         }
         RemoteChange::Overtake(partitions) => {
             return Ok(history::block_writes_to_partitions(image, partitions));
@@ -158,13 +158,7 @@ fn records_for_change(
             generation,
             tiered,
         } => {
-            return history::adopt_existing_object_store_prefix(
-                settings,
-                image,
-                id,
-                *generation,
-                tiered,
-            );
+            return history::adopt_store_prefix(settings, image, id, *generation, tiered);
         }
         RemoteChange::BeginRestore(topic) => return restore::begin(settings, image, topic, draw),
         RemoteChange::ThawRestore(topic) => return restore::start_copying(image, *topic),
@@ -185,7 +179,8 @@ fn validate_object_store_id(id: &str) -> Result<(), RemoteError> {
 fn remote_log_after_change(
     image: &MetadataImage,
     store: &RemoteStore,
-    (topic, index): (TopicId, PartitionIndex),
+    topic: TopicId,
+    index: PartitionIndex,
     leader_epoch: i32,
     change: &LogChange,
 ) -> Result<RemoteLog, RemoteError> {
@@ -196,7 +191,7 @@ fn remote_log_after_change(
     if !image.is_tiered(topic) || partition.is_none_or(|it| it.leader_epoch.get() != leader_epoch) {
         return Err(RemoteError::Outdated);
     }
-    // Reject changes while a mirrored topic is `Frozen`. The log must stay unchanged while the mirror makes the topic writable or
+    // Refuse changes while a mirrored topic is `Frozen`. The log must stay unchanged while the mirror makes the topic writable or
     // reverses the direction of mirroring.
     let mirrored = image.mirrors().topic(topic);
     if mirrored.is_some_and(|it| matches!(it.phase, Phase::Frozen(_))) {

@@ -10,7 +10,7 @@ use ottla_metadata::{MetadataImage, Overrides};
 
 /// Checks that `new`, the config overrides of the topic `name`, meet the schema registry's requirements.
 /// For the registry's own topic, also adds `flush.on.ack=true` if that key is missing (invariant G2).
-pub(super) fn enforce_schema_rules_on_topic_configs(
+pub(super) fn enforce_schema_rules(
     image: &MetadataImage,
     name: &str,
     new: &mut Overrides,

@@ -21,7 +21,7 @@ fn check_feature_level(image: &MetadataImage) -> Result<(), SecurityError> {
 }
 
 /// Returns a decision with these records, or with an error if the feature level is too low.
-fn emit_records_if_security_supported(
+fn security_decision(
     image: &MetadataImage,
     records: impl Iterator<Item = Record>,
 ) -> Decision<Result<(), SecurityError>> {
@@ -38,7 +38,7 @@ pub(super) fn create_acls(
         .iter()
         .filter(|acl| !image.acls().contains(acl))
         .map(|acl| acl_record(acl, true));
-    emit_records_if_security_supported(
+    security_decision(
         image,
         mirrors::stop_mirroring_acls(image, &acls)
             .into_iter()
@@ -78,9 +78,7 @@ pub(super) fn alter_credentials(
                 return Ok(());
             }
             if records.is_empty() {
-                records.push(build_record_enabling_cluster_config(
-                    HAD_FIRST_ADMINISTRATOR,
-                ));
+                records.push(enabling_record(HAD_FIRST_ADMINISTRATOR));
                 records.push(Record::Administrator {
                     user: Some(user.clone()),
                 });
@@ -105,9 +103,7 @@ pub(super) fn alter_credentials(
             if is_last && users.administrator() == Some(user) {
                 // Set `HAD_FIRST_ADMINISTRATOR`, so that a restart does not recreate the deleted user. The flag may be missing if an
                 // earlier release created the administrator.
-                records.push(build_record_enabling_cluster_config(
-                    HAD_FIRST_ADMINISTRATOR,
-                ));
+                records.push(enabling_record(HAD_FIRST_ADMINISTRATOR));
                 records.push(Record::Administrator { user: None });
             }
         }
@@ -123,12 +119,12 @@ pub(super) fn alter_credentials(
         && check_feature_level(image).is_ok()
         && !image.has_mark(HAD_FIRST_USERS)
     {
-        records.push(build_record_enabling_cluster_config(HAD_FIRST_USERS));
+        records.push(enabling_record(HAD_FIRST_USERS));
     }
     Decision::last_step(records, results)
 }
 
-fn build_record_enabling_cluster_config(key: &str) -> Record {
+fn enabling_record(key: &str) -> Record {
     Record::Config {
         resource: ConfigResource::Cluster.to_record(),
         key: key.to_owned(),
@@ -144,7 +140,7 @@ pub(super) fn alter_quotas(
         !command.validate_only && image.quotas().find(entity.clone(), *key) != *value
     });
     let records = changes.cloned();
-    emit_records_if_security_supported(
+    security_decision(
         image,
         records.map(|(entity, key, value)| Record::Quota { entity, key, value }),
     )

@@ -96,7 +96,7 @@ fn plan_moves<'a>(
     extent: Extent,
     sizes: Option<&LogSizes>,
 ) -> Result<Vec<PlannedMove<'a>>, AlterConfigsError> {
-    let places = rack_and_availability_by_broker(image, &[Vacancy::Open]);
+    let places = broker_places(image, &[Vacancy::Open]);
     let leaves = |id: &BrokerId| {
         places
             .get(id)
@@ -138,7 +138,7 @@ fn plan_moves<'a>(
     let movable: Vec<_> = movable.collect();
     // If too few brokers have free space, plan again and include brokers with full disks. A move to such a broker waits until space
     // is freed there.
-    let with_full = || rack_and_availability_by_broker(image, &[Vacancy::Open, Vacancy::Full]);
+    let with_full = || broker_places(image, &[Vacancy::Open, Vacancy::Full]);
     let planned =
         plan(&places, &movable, extent).or_else(|_| plan(&with_full(), &movable, Extent::Needed));
     let planned = planned.map_err(|error| {
@@ -158,10 +158,7 @@ fn plan_moves<'a>(
 }
 
 /// For each broker, its rack and whether it can take replicas. Includes decommissioned brokers that are already unregistered.
-fn rack_and_availability_by_broker(
-    image: &MetadataImage,
-    usable: &[Vacancy],
-) -> BTreeMap<BrokerId, Place> {
+fn broker_places(image: &MetadataImage, usable: &[Vacancy]) -> BTreeMap<BrokerId, Place> {
     let gone = image.leaving().map(|id| {
         let (rack, room) = (None, Room::Leaving);
         (id, Place { rack, room })

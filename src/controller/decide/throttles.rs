@@ -40,7 +40,7 @@ fn key_value_pairs_set_by(change: &ConfigChange) -> impl Iterator<Item = (&str, 
 
 /// Returns the records that mark each throttle set by `change` as temporary, so that it is removed once the replicas have finished moving.
 /// `new` holds the configs of `resource` after the change.
-pub(super) fn records_to_mark_throttles_temporary(
+pub(super) fn temporary_throttle_records(
     image: &MetadataImage,
     resource: &ConfigResource,
     change: &ConfigChange,
@@ -64,12 +64,12 @@ pub(super) fn records_to_mark_throttles_temporary(
 
 /// Returns the records that carry out a request to remove temporary throttles. If `resource` is the cluster, the throttles of all finished
 /// moves are removed. If it is a broker, its rate limit for moves between data directories is removed.
-pub(super) fn records_for_requested_throttle_removal(
+pub(super) fn requested_removal_records(
     image: &MetadataImage,
     resource: &ConfigResource,
 ) -> Vec<Record> {
     if *resource == ConfigResource::Cluster {
-        records_to_remove_unneeded_throttles(image)
+        unneeded_throttle_removals(image)
     } else if image.move_throttle(resource, DIRECTORY_RATE).is_some() {
         records_to_revert_throttle(image, resource, DIRECTORY_RATE)
     } else {
@@ -78,7 +78,7 @@ pub(super) fn records_for_requested_throttle_removal(
 }
 
 /// Returns the records that remove the throttles that were set for replica moves and are no longer needed.
-pub(super) fn records_to_remove_unneeded_throttles(image: &MetadataImage) -> Vec<Record> {
+pub(super) fn unneeded_throttle_removals(image: &MetadataImage) -> Vec<Record> {
     let are_rates_needed = image.configs().iter().any(|(resource, values)| {
         let is_throttled = values.contains_key(LEADERS) || values.contains_key(FOLLOWERS);
         is_throttled && matches!(resource, ConfigResource::Topic(id) if has_current_or_upcoming_move(image, *id))

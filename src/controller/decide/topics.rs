@@ -75,14 +75,9 @@ pub(super) fn create_topic(
     draw: &mut Draw,
 ) -> Result<(CreatedTopic, Vec<Record>), CreateTopicError> {
     check_new_topic_name(image, &topic.name)?;
-    let given = reject_null_config_values(&topic.configs)?;
-    let overrides = configs::normalise_and_check_topic_configs(
-        settings,
-        image,
-        &topic.name,
-        &Overrides::new(),
-        &given,
-    )?;
+    let given = refuse_null_config_values(&topic.configs)?;
+    let overrides =
+        configs::validated_topic_configs(settings, image, &topic.name, &Overrides::new(), &given)?;
     let replicas = if topic.assignments.is_empty() {
         place_new_topic(settings, image, topic, budget, draw)?
     } else {
@@ -112,7 +107,8 @@ pub(super) fn create_topic(
     records.extend(super::growth::build_enable_growth_record(
         settings,
         image,
-        (id, topic),
+        id,
+        topic,
         replication_factor,
     ));
     let created = CreatedTopic {
@@ -167,7 +163,7 @@ pub fn check_name(name: &str) -> Result<(), NameError> {
     }
 }
 
-fn reject_null_config_values(
+fn refuse_null_config_values(
     configs: &[(String, Option<String>)],
 ) -> Result<Overrides, CreateTopicError> {
     let null = configs.iter().filter(|(_, value)| value.is_none());
@@ -203,7 +199,7 @@ fn place_new_topic(
             )
             .clamp(1, 3),
         (-1, Some(default)) => usize::try_from(default).unwrap_or(0),
-        // Any other negative value becomes 0, which is rejected below.
+        // Any other negative value becomes 0, which is refused below.
         (given, _) => usize::try_from(given).unwrap_or(0),
     };
     if replication_factor == 0 {
@@ -544,7 +540,7 @@ pub(super) fn add_partitions_to_topic(
             return Err(AssignmentError::Count { added, assigned }.into());
         }
         _ if added > budget => return Err(too_large.into()),
-        Some(assignments) => check_assignments_of_added_partitions(image, topic, assignments)?,
+        Some(assignments) => check_added_assignments(image, topic, assignments)?,
         None => place_added_partitions(image, topic, added, draw)?,
     };
     let positions = (current..).map_while(PartitionIndex::from_position);
@@ -554,7 +550,7 @@ pub(super) fn add_partitions_to_topic(
         .collect())
 }
 
-fn check_assignments_of_added_partitions(
+fn check_added_assignments(
     image: &MetadataImage,
     topic: &TopicImage,
     assignments: &[Vec<i32>],

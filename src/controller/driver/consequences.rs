@@ -35,7 +35,7 @@ pub(super) struct CommandEffects {
     unclean: Listing,
     leaderless: Listing,
     /// The partitions whose leaders are asked to hand the leadership over to another replica.
-    asked: Listing,
+    handing_over: Listing,
     /// Whether a pending leadership handover has ended for at least one partition.
     has_handed_over: bool,
     /// The reassignments that started or got new target replicas. Each item is a log message and, if known, the reason for the move.
@@ -201,7 +201,7 @@ impl CommandEffects {
             self.shrunk.add(format_args!("{name} {isr}"));
         }
         if new.is_handing_over && !old.is_handing_over {
-            self.asked.add(name);
+            self.handing_over.add(name);
         }
         self.has_handed_over |= old.is_handing_over && !new.is_handing_over;
         if joined && new.leader == old.leader {
@@ -310,7 +310,7 @@ impl CommandEffects {
         let epoch = self.fenced.map(|(_, epoch)| tracing::field::display(epoch));
         let message = if self.fenced.is_some() {
             "a broker is fenced"
-        } else if self.asked.count() > 0 {
+        } else if self.handing_over.count() > 0 {
             "leaders are asked to hand their partitions over"
         } else {
             "leaders or in-sync sets changed"
@@ -326,7 +326,7 @@ impl CommandEffects {
             elected_unclean = optional_log_field(&self.unclean),
             leaderless = optional_log_field(&self.leaderless),
             moved = optional_log_field(&self.moved),
-            handing_over = optional_log_field(&self.asked),
+            handing_over = optional_log_field(&self.handing_over),
             "{message}"
         );
         if let Some(partitions) = optional_log_field(&self.unclean) {
@@ -393,10 +393,10 @@ impl CommandEffects {
 
 impl<Q, P> Driver<Q, P> {
     /// Logs a command's effects and updates the counters.
-    pub(super) fn log_and_count_effects(&self, command: &Command, consequences: &CommandEffects) {
+    pub(super) fn report_effects(&self, command: &Command, effects: &CommandEffects) {
         let why = self.cause_of_command(command);
-        consequences.add_to_counters(why, &self.counters);
-        consequences.log_effects(why);
+        effects.add_to_counters(why, &self.counters);
+        effects.log_effects(why);
     }
 
     fn cause_of_command(&self, command: &Command) -> ChangeCause {

@@ -45,7 +45,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         loop {
             // Read the queued heartbeats before expiring any session.
             self.drain_request_queues();
-            self.start_probes_and_handle_probe_results();
+            self.run_failure_detection();
             if self.unfinished.is_some() {
                 return true;
             }
@@ -56,7 +56,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 return true;
             }
             match self.next_event().await {
-                Event::Request(request) => self.update_session_and_queue_request(request),
+                Event::Request(request) => self.on_request(request),
                 Event::SuspectedBroker(suspect) => self.probe_suspected_broker(suspect),
                 Event::Probed(probed) => self.handle_probe_result(probed),
                 Event::Leadership | Event::Deadline => (),
@@ -76,7 +76,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         tokio::select! {
             biased;
             request = self.requests.urgent.recv() => request.map_or(Event::End, Event::Request),
-            probed = self.watch.next_probe_result() => Event::Probed(probed),
+            probed = self.failure_detector.next_probe_result() => Event::Probed(probed),
             request = self.requests.bulk.recv() => request.map_or(Event::End, Event::Request),
             Some(suspect) = self.requests.suspects.recv() => Event::SuspectedBroker(suspect),
             is_alive = self.quorum.leadership_changed() => if is_alive {
@@ -98,14 +98,14 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.is_active_controller().then(|| {
             self.next_expiry_check_at
                 .min(self.next_balance_at)
-                .min(self.follow_ups.next_deadline())
+                .min(self.delayed_commands.next_deadline())
         })
     }
 
     /// Queues the delayed commands that are due. They move leaderships back to preferred replicas and remove unneeded throttles.
     fn queue_due_delayed_commands(&mut self) {
         if self.is_active_controller() {
-            let due = self.follow_ups.take_due_commands(clock::mono());
+            let due = self.delayed_commands.take_due_commands(clock::mono());
             self.waiting
                 .extend(due.into_iter().map(Request::without_responder));
         }
@@ -122,7 +122,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
         let image = self.publisher.image();
         self.next_balance_at = now.saturating_add(self.balance_interval(&image));
-        let sizes = self.sizes.borrow().clone();
+        let sizes = self.log_sizes.borrow().clone();
         if self.last_balance_inputs != Some((image.version(), sizes.clone())) {
             self.waiting
                 .push_back(Request::without_responder(Command::Balance(sizes)));
@@ -172,7 +172,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     /// Schedules the next balancing check earlier if `command` may have made one necessary, as a change to broker configs can.
-    pub(super) fn reschedule_balancing_after_command(&mut self, command: &Command) {
+    pub(super) fn reschedule_balancing(&mut self, command: &Command) {
         if matches!(command, Command::AlterConfigs(command) if command.is_about_brokers()) {
             self.next_balance_at = MonoMillis::ZERO;
         } else if matches!(
@@ -191,10 +191,10 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             return;
         }
         let (now, image) = (clock::mono(), self.publisher.image());
-        let sessions = &mut self.watch.sessions;
+        let sessions = &mut self.failure_detector.sessions;
         if sessions.next_deadline(&image).is_some_and(|at| at <= now) {
             for request in &self.waiting {
-                sessions.extend_session_of_requesting_broker(now, &request.command);
+                sessions.extend_for_request(now, &request.command);
             }
         }
         let expired = sessions.take_expired(now, &image);
@@ -216,11 +216,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     /// Starts probes of the brokers that were reported as possibly dead, and handles finished probes. This runs before each group of
     /// commands, so that a steady stream of commands cannot delay failure detection.
-    fn start_probes_and_handle_probe_results(&mut self) {
+    fn run_failure_detection(&mut self) {
         while let Ok(suspect) = self.requests.suspects.try_recv() {
             self.probe_suspected_broker(suspect);
         }
-        while let Some(probed) = self.watch.try_next_probe_result() {
+        while let Some(probed) = self.failure_detector.try_next_probe_result() {
             self.handle_probe_result(probed);
         }
     }
@@ -228,20 +228,24 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     fn probe_suspected_broker(&mut self, suspect: SuspectedBroker) {
         if self.is_active_controller() {
             let image = self.publisher.image();
-            self.watch
+            self.failure_detector
                 .start_probing_if_fenceable(clock::mono(), &image, suspect);
         }
     }
 
     fn handle_probe_result(&mut self, probed: ProbeResult) {
         let (now, image) = (clock::mono(), self.publisher.image());
-        let (admitted, gone) = self.watch.handle_probe_result(now, &image, probed);
+        let (admitted, gone) = self
+            .failure_detector
+            .handle_probe_result(now, &image, probed);
         self.next_expiry_check_at = MonoMillis::ZERO;
         self.requeue_at_front(admitted);
         if let Some(SuspectedBroker { broker, epoch }) =
             gone.filter(|_| self.is_active_controller())
         {
-            self.watch.sessions.fenced_by_probe(now, broker, epoch);
+            self.failure_detector
+                .sessions
+                .fenced_by_probe(now, broker, epoch);
             self.queue_fencing(broker, epoch);
         }
     }
@@ -251,10 +255,10 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     pub(super) fn defer_conflicting_registrations(&mut self) {
         let (now, image) = (clock::mono(), self.publisher.image());
         let waiting = std::mem::take(&mut self.waiting);
-        let watch = &mut self.watch;
-        let admitted = waiting
-            .into_iter()
-            .filter_map(|request| watch.intercept_conflicting_registration(now, &image, request));
+        let failure_detector = &mut self.failure_detector;
+        let admitted = waiting.into_iter().filter_map(|request| {
+            failure_detector.intercept_conflicting_registration(now, &image, request)
+        });
         self.waiting = admitted.collect();
     }
 
@@ -267,17 +271,20 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     /// their channel, which applies backpressure to senders.
     pub(super) fn drain_request_queues(&mut self) {
         while let Ok(request) = self.requests.urgent.try_recv() {
-            self.update_session_and_queue_request(request);
+            self.on_request(request);
         }
         while self.waiting.len() < REQUEST_QUEUE_CAPACITY
             && let Ok(request) = self.requests.bulk.try_recv()
         {
-            self.update_session_and_queue_request(request);
+            self.on_request(request);
         }
     }
 
-    fn update_session_and_queue_request(&mut self, request: Request) {
-        self.watch.sessions.hear(clock::mono(), &request.command);
+    /// Updates the sender's session, and queues the request.
+    fn on_request(&mut self, request: Request) {
+        self.failure_detector
+            .sessions
+            .hear(clock::mono(), &request.command);
         queue_up(&mut self.waiting, request);
     }
 }

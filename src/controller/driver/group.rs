@@ -40,7 +40,7 @@ pub struct DecidedGroup {
     /// One result for each command, in order.
     pub decisions: Vec<Decided>,
     /// The effects of each command, in order, for logging and metrics.
-    pub(super) consequences: Vec<CommandEffects>,
+    pub(super) effects: Vec<CommandEffects>,
 }
 
 impl DecidedGroup {
@@ -64,7 +64,7 @@ pub struct Group<'a> {
     feature_level: u16,
     records: Vec<Record>,
     decisions: Vec<Decided>,
-    consequences: Vec<CommandEffects>,
+    effects: Vec<CommandEffects>,
     size: usize,
     registered: BTreeSet<BrokerId>,
 }
@@ -85,7 +85,7 @@ impl<'a> Group<'a> {
             feature_level: image.feature_level(),
             records: Vec::new(),
             decisions: Vec::new(),
-            consequences: Vec::new(),
+            effects: Vec::new(),
             size: 0,
             registered: BTreeSet::new(),
         }
@@ -126,7 +126,7 @@ impl<'a> Group<'a> {
                 the controller rejected the command: please report this as a bug");
             self.decisions
                 .push(Decided::Last(Err(ControllerError::Internal)));
-            self.consequences.push(CommandEffects::default());
+            self.effects.push(CommandEffects::default());
             return true;
         }
         let lossless = recovery::partitions_with_lossless_election(
@@ -134,10 +134,10 @@ impl<'a> Group<'a> {
             &self.pending_image,
             command,
         );
-        let mut consequences =
+        let mut effects =
             CommandEffects::from_records(&self.pending_image, &next, &decision.records, &lossless);
-        consequences.detect_restart_from_older_data(&self.pending_image, &next, command);
-        self.consequences.push(consequences);
+        effects.detect_restart_from_older_data(&self.pending_image, &next, command);
+        self.effects.push(effects);
         self.pending_image = next;
         self.size += size;
         self.records.extend(decision.records);
@@ -154,7 +154,7 @@ impl<'a> Group<'a> {
         DecidedGroup {
             records: self.records,
             decisions: self.decisions,
-            consequences: self.consequences,
+            effects: self.effects,
         }
     }
 }

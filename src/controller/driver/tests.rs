@@ -374,7 +374,7 @@ fn a_stopped_error_from_the_quorum_fails_only_the_proposed_command() {
 }
 
 /// KAFKA-15489: the quorum's leader notices only after a delay that it has lost its majority. Another controller may have changed the
-/// metadata by then, so the old leader must reject even a command that changes nothing.
+/// metadata by then, so the old leader must refuse even a command that changes nothing.
 #[test]
 fn a_leader_without_a_majority_fails_every_command() {
     run_with_driver(|world| async move {

@@ -40,7 +40,7 @@ pub(super) struct FailureDetector<P> {
     suspected: BTreeMap<SuspectedBroker, MonoMillis>,
     /// Registration requests for a broker id that an earlier process still holds. They wait until a probe shows whether that process
     /// is dead.
-    parked: BTreeMap<BrokerId, Vec<Request>>,
+    deferred_registrations: BTreeMap<BrokerId, Vec<Request>>,
     result_sender: mpsc::Sender<ProbeResult>,
     result_receiver: mpsc::Receiver<ProbeResult>,
 }
@@ -61,7 +61,7 @@ impl<P: Prober> FailureDetector<P> {
             sessions: Sessions::new(settings.session_timeout),
             running_probes: BTreeSet::new(),
             suspected: BTreeMap::new(),
-            parked: BTreeMap::new(),
+            deferred_registrations: BTreeMap::new(),
             result_sender: ends,
             result_receiver: ended,
         }
@@ -69,11 +69,7 @@ impl<P: Prober> FailureDetector<P> {
 
     /// Starts a new session for every broker when this node becomes the controller. Also starts probing the unfenced brokers on other
     /// nodes, in case one of them has died.
-    pub(super) fn restart_sessions_and_probe_brokers(
-        &mut self,
-        now: MonoMillis,
-        image: &MetadataImage,
-    ) {
+    pub(super) fn on_activation(&mut self, now: MonoMillis, image: &MetadataImage) {
         self.sessions.activate(now, image);
         self.suspected.clear();
         for broker in image.brokers().iter() {
@@ -101,7 +97,7 @@ impl<P: Prober> FailureDetector<P> {
     }
 
     /// Intercepts the registration of a broker whose previous process may still be running, and returns `None`. The registration waits
-    /// until that process has been probed, or is rejected if the process has no address to probe. Any other request is returned unchanged.
+    /// until that process has been probed, or is refused if the process has no address to probe. Any other request is returned unchanged.
     pub(super) fn intercept_conflicting_registration(
         &mut self,
         now: MonoMillis,
@@ -118,7 +114,10 @@ impl<P: Prober> FailureDetector<P> {
             refuse_duplicate_registration(request, rival.id);
             return None;
         }
-        self.parked.entry(rival.id).or_default().push(request);
+        self.deferred_registrations
+            .entry(rival.id)
+            .or_default()
+            .push(request);
         self.spawn_probe(rival, Duration::ZERO);
         None
     }
@@ -146,11 +145,14 @@ impl<P: Prober> FailureDetector<P> {
     ) -> (Vec<Request>, Option<SuspectedBroker>) {
         let ProbeResult { suspect, is_gone } = probed;
         self.running_probes.remove(&suspect);
-        let parked = self.parked.remove(&suspect.broker).unwrap_or_default();
+        let deferred = self
+            .deferred_registrations
+            .remove(&suspect.broker)
+            .unwrap_or_default();
         let SuspectedBroker { broker, epoch } = suspect;
         let suspected = self.suspected.remove(&suspect);
         if is_gone {
-            if !parked.is_empty() {
+            if !deferred.is_empty() {
                 // The broker's old process is dead, and a new one is waiting to register. End the old session, which would block that
                 // registration.
                 self.sessions.end(suspect.broker, suspect.epoch);
@@ -158,9 +160,9 @@ impl<P: Prober> FailureDetector<P> {
             let found = self
                 .sessions
                 .suspect(now, image, suspect.broker, suspect.epoch);
-            return (parked, found.is_some().then_some(suspect));
+            return (deferred, found.is_some().then_some(suspect));
         }
-        for request in parked {
+        for request in deferred {
             refuse_duplicate_registration(request, broker);
         }
         let is_silent = suspected.filter(|at| self.sessions.deadline(broker, epoch) == Some(*at));
@@ -174,10 +176,10 @@ impl<P: Prober> FailureDetector<P> {
     }
 
     /// Removes and returns the broker registrations that are on hold while a probe checks whether the broker's previous process is still
-    /// running. The driver rejects them when it cannot act as the controller.
+    /// running. The driver refuses them when it cannot act as the controller.
     pub(super) fn take_deferred_registrations(&mut self) -> Vec<Request> {
-        let parked = std::mem::take(&mut self.parked);
-        parked.into_values().flatten().collect()
+        let deferred = std::mem::take(&mut self.deferred_registrations);
+        deferred.into_values().flatten().collect()
     }
 
     fn spawn_probe(&mut self, broker: &BrokerImage, after: Duration) {

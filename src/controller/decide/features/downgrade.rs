@@ -12,8 +12,8 @@ use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC}
 use crate::command::{FeatureChange, FeatureErrorKind};
 
 /// Checks a downgrade to the feature level `wanted`. Returns the records that remove the metadata which that level does not support, or
-/// the first reason to reject the downgrade.
-pub(super) fn check_downgrade_and_build_removals(
+/// the first reason to refuse the downgrade.
+pub(super) fn plan_downgrade(
     image: &MetadataImage,
     wanted: u16,
     change: FeatureChange,
@@ -44,7 +44,7 @@ pub(super) fn check_downgrade_and_build_removals(
 /// The result of checking, before a downgrade, whether the cluster uses a feature in one particular way (a `Usage`).
 #[derive(Default)]
 struct FeatureUsageResult {
-    /// The reason to reject the downgrade, or `None` if the cluster does not depend on the feature.
+    /// The reason to refuse the downgrade, or `None` if the cluster does not depend on the feature.
     refusal: Option<FeatureErrorKind>,
     /// The records that remove the feature's metadata. If the downgrade proceeds, they are always written, even for a safe downgrade.
     removals: Vec<Record>,
@@ -63,7 +63,7 @@ impl FeatureUsageResult {
     }
 
     /// Treats the feature as in use if any of its metadata would have to be removed, that is, if `removals` is not empty. In that case the
-    /// result has `refusal` as the reason to reject the downgrade.
+    /// result has `refusal` as the reason to refuse the downgrade.
     fn refuse_if_any_removals(removals: Vec<Record>, refusal: FeatureErrorKind) -> Self {
         let is_used = !removals.is_empty();
         Self {
@@ -129,13 +129,12 @@ fn check_feature_usage(image: &MetadataImage, usage: Usage, wanted: u16) -> Feat
             FeatureUsageResult::refuse_if(count > 0, E::Limited { count })
         }
         Usage::GroupConfigs => {
-            let (count, removals) = count_resources_and_build_removals(image, is_group_resource);
+            let (count, removals) = plan_config_removals(image, is_group_resource);
             FeatureUsageResult::refuse_if_any_removals(removals, E::Loses { count })
         }
         Usage::Subscriptions => {
-            let (count, removals) = count_resources_and_build_removals(image, |it| {
-                matches!(it, ConfigResource::ClientMetrics(_))
-            });
+            let (count, removals) =
+                plan_config_removals(image, |it| matches!(it, ConfigResource::ClientMetrics(_)));
             FeatureUsageResult::refuse_if_any_removals(removals, E::LosesSubscriptions { count })
         }
         // Skip settings that another arm already removes. If the level `wanted` has no group configs, the `GroupConfigs` arm removes the
@@ -235,7 +234,7 @@ fn has_cordoned_dirs(image: &MetadataImage, broker: BrokerId) -> bool {
 
 /// Returns the records that remove each share group setting that needs a higher feature level than `wanted`.
 fn share_config_removal_records(image: &MetadataImage, wanted: u16) -> Vec<Record> {
-    let (_, mut removals) = count_resources_and_build_removals(image, is_group_resource);
+    let (_, mut removals) = plan_config_removals(image, is_group_resource);
     removals.retain(
         |it| matches!(it, Record::Config { key, .. } if share::level_of(key) > Some(wanted)),
     );
@@ -292,7 +291,7 @@ fn check_deleted_topics(image: &MetadataImage) -> FeatureUsageResult {
 }
 
 /// Returns the number of resources of one kind that have configs, and the records that remove those configs.
-fn count_resources_and_build_removals(
+fn plan_config_removals(
     image: &MetadataImage,
     is_of_kind: fn(&ConfigResource) -> bool,
 ) -> (usize, Vec<Record>) {

@@ -18,7 +18,7 @@ use super::PartitionUpdate;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HandoverState {
     None,
-    Asked,
+    Requested,
     /// The leader has confirmed that its followers have every record that it acknowledged.
     Granted,
 }
@@ -55,11 +55,11 @@ impl PartitionUpdate<'_> {
     /// Returns the current leader if it can take part in a planned leader change (a handover). Its broker must be running, its replica must
     /// be online, and the feature level must support handovers.
     fn leader_able_to_hand_over(&self) -> Option<BrokerId> {
-        let image = self.candidates.image;
+        let image = self.eligibility.image;
         let leader = self.old.leader?;
         let registration = image.brokers().find(leader)?;
         let directory = self.directory_of(leader)?;
-        let is_running = !registration.is_fenced && self.candidates.leaving != Some(leader);
+        let is_running = !registration.is_fenced && self.eligibility.leaving != Some(leader);
         let has_log = self.replicas.contains(&leader) && registration.is_online(directory);
         let can_hand_over = image.supports(Feature::Handovers);
         (is_running && has_log && can_hand_over).then_some(leader)
@@ -87,7 +87,7 @@ impl PartitionUpdate<'_> {
     /// `settled` is the partition as it would be if the leader were replaced at once. If `settled` lists a follower as a replica but not
     /// in the ISR, that follower leaves the ISR now, without waiting for the handover.
     fn request_handover(&mut self, leader: BrokerId, settled: &Self) {
-        self.handover = HandoverState::Asked;
+        self.handover = HandoverState::Requested;
         if !self.isr.contains(&leader) {
             let position = self.old.isr.iter().take_while(|id| **id != leader).count();
             self.isr.insert(position.min(self.isr.len()), leader);
@@ -102,7 +102,7 @@ impl PartitionUpdate<'_> {
     ///
     /// - One of the replicas being added is already the leader, and is able to hand its leadership over.
     /// - All old replicas are electable, so that the reverse reassignment can complete as soon as the leader hands over.
-    pub(super) fn try_reassign_back_to_old_replicas(&mut self) -> bool {
+    pub(super) fn try_reverse_reassignment(&mut self) -> bool {
         let leader = self.leader_able_to_hand_over();
         let is_led_by_new = leader.is_some_and(|id| self.adding.contains(&id));
         let mut settled = self.replicas.clone();

@@ -1,7 +1,7 @@
 //! Protects the data in the object store when two copies of one cluster run separately and write to the same prefix (decision 0046).
 //!
 //! Each copy writes tokens, called *stamps*, to the store. Brokers detect the other copy when they find its stamps. If the other copy
-//! has uploaded later records of a partition than this copy has, the partition is *overtaken* and rejects writes.
+//! has uploaded later records of a partition than this copy has, the partition is *overtaken* and refuses writes.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::decide::{Settings, configs};
 
 type WirePartitionKey = ([u8; 16], i32);
 
-pub(super) fn compare_and_set_object_store_token(
+pub(super) fn compare_and_set_stamp(
     image: &MetadataImage,
     base: Option<Stamp>,
     next: Stamp,
@@ -24,14 +24,14 @@ pub(super) fn compare_and_set_object_store_token(
     if old.stamp != base {
         return Err(RemoteError::Outdated);
     }
-    // Clear the list `overtaken`, whose partitions reject writes because a clone of the cluster has uploaded later records. A partition
+    // Clear the list `overtaken`, whose partitions refuse writes because a clone of the cluster has uploaded later records. A partition
     // stays listed if, after a quorum recovery, its leader has yet to choose between the local and the uploaded records.
     let is_undecided = |key: &WirePartitionKey| {
         parse_partition_key(*key).is_some_and(|(topic, index)| {
             image.is_tiered(topic) && image.may_have_forgotten_uploads(topic, index)
         })
     };
-    let mut records = build_object_store_history_records(
+    let mut records = store_history_records(
         image,
         Some(next),
         old.overtaken.iter().copied().filter(is_undecided).collect(),
@@ -55,22 +55,23 @@ pub(super) fn block_writes_to_partitions(
     partitions: &[WirePartitionKey],
 ) -> Vec<Record> {
     let old = image.remote().history();
-    build_object_store_history_records(
+    store_history_records(
         image,
         old.stamp,
         old.overtaken.iter().chain(partitions).copied().collect(),
     )
 }
 
-fn parse_partition_key((topic, index): WirePartitionKey) -> Option<(TopicId, PartitionIndex)> {
+fn parse_partition_key(key: WirePartitionKey) -> Option<(TopicId, PartitionIndex)> {
+    let (topic, index) = key;
     TopicId::from_wire(topic).zip(PartitionIndex::from_wire(index))
 }
 
 /// Returns the metadata records that store `stamp` and `overtaken`.
 ///
-/// `overtaken` lists the partitions that must reject writes, because a clone of this cluster has uploaded records that they lack. A
+/// `overtaken` lists the partitions that must refuse writes, because a clone of this cluster has uploaded records that they lack. A
 /// leader checks that list only once per leader epoch, so a partition that enters or leaves the list gets a new leader epoch.
-fn build_object_store_history_records(
+fn store_history_records(
     image: &MetadataImage,
     stamp: Option<Stamp>,
     overtaken: BTreeSet<WirePartitionKey>,
@@ -99,7 +100,7 @@ fn build_object_store_history_records(
     records
 }
 
-pub(super) fn adopt_existing_object_store_prefix(
+pub(super) fn adopt_store_prefix(
     settings: &Settings,
     image: &MetadataImage,
     id: &str,
@@ -141,8 +142,7 @@ pub(super) fn adopt_existing_object_store_prefix(
             && is_unlimited(topic_keys::RETENTION_BYTES.key.name)
             && image.mirrors().writer_of(topic.id()).is_none()
             && new.insert(TIERING.to_owned(), "true".to_owned()).is_none()
-            && configs::normalise_and_check_topic_configs(settings, image, topic.name(), &old, &new)
-                .is_ok()
+            && configs::validated_topic_configs(settings, image, topic.name(), &old, &new).is_ok()
         {
             records.extend(configs::config_diff_records(
                 &ConfigResource::Topic(topic.id()),

@@ -85,7 +85,7 @@ pub(super) fn finish(
         .restoring_topics()
         .find(|(topic, _)| topic.id().to_bytes() == id);
     let (topic, state) = found.ok_or(RemoteError::Outdated)?;
-    // Reject the request if a leader epoch has changed since the end offsets were reported. After an unclean election, the new leader may
+    // Refuse the request if a leader epoch has changed since the end offsets were reported. After an unclean election, the new leader may
     // still have records to copy from the backup.
     if !topic
         .partitions()

@@ -52,8 +52,8 @@ fn elect_leader_of_partition_0(
     world: &mut TestCluster,
     kind: ElectionKind,
 ) -> Result<(), ElectionError> {
-    let asked = Some(vec![("t".to_owned(), vec![0, 0])]);
-    let mut elections = request_elections(world, kind, asked);
+    let requested = Some(vec![("t".to_owned(), vec![0, 0])]);
+    let mut elections = request_elections(world, kind, requested);
     assert_eq!(elections.len(), 1);
     let partitions = elections.remove(0).partitions;
     assert_eq!(partitions.len(), 1, "named twice is meant once");
@@ -119,9 +119,9 @@ fn a_requested_unclean_election_overrides_the_topic_setting() {
 #[test]
 fn unknown_partitions_get_an_error() {
     let mut world = TestCluster::with_brokers(settings(), 1).with_topic_on_brokers(&[1]);
-    let asked = [("t", vec![0, 1, -1]), ("x", vec![0])];
-    let asked = asked.map(|(topic, partitions)| (topic.to_owned(), partitions));
-    let elected = request_elections(&mut world, ElectionKind::Preferred, Some(asked.into()));
+    let requested = [("t", vec![0, 1, -1]), ("x", vec![0])];
+    let requested = requested.map(|(topic, partitions)| (topic.to_owned(), partitions));
+    let elected = request_elections(&mut world, ElectionKind::Preferred, Some(requested.into()));
     let unknown = Err(ElectionError::UnknownPartition);
     assert_eq!(
         elected[0].partitions,

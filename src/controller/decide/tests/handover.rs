@@ -89,13 +89,13 @@ fn a_handover_is_cancelled_if_the_leader_recovers_or_no_successor_remains() {
     for end in endings {
         let mut world = world_with_manual_handovers(&[1, 2]);
         report_broker_1_health(&mut world, Some(Ailment::Slow));
-        let asked_at = world.partition("t", 0).partition_epoch;
+        let requested_at = world.partition("t", 0).partition_epoch;
         end(&mut world);
         assert_eq!(
             (world.leader_isr_elr().0, is_leader_handover_pending(&world)),
             (1, false)
         );
-        assert!(world.partition("t", 0).partition_epoch > asked_at);
+        assert!(world.partition("t", 0).partition_epoch > requested_at);
         assert_eq!(
             world.propose_isr(&[2]),
             Err(AlterPartitionError::WithoutLeader)

@@ -60,7 +60,8 @@ impl TestCluster {
         (self.topic("t").id(), PartitionIndex::ZERO)
     }
 
-    fn log_report(&self, (id, last_epoch, end, is_intact): LogSummary) -> LogReport {
+    fn log_report(&self, summary: LogSummary) -> LogReport {
+        let (id, last_epoch, end, is_intact) = summary;
         LogReport {
             broker: broker(id),
             broker_epoch: self.broker_epoch(id),

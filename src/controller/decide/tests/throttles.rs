@@ -130,7 +130,7 @@ fn a_new_throttle_postpones_the_removal_of_unneeded_throttles() {
     let mut timers = DelayedCommandTimers::default();
     timers.update_timers(at(0), &world.settings, &world.image);
     assert_eq!(timers.next_deadline(), at(5));
-    timers.postpone_throttle_removal_if_needed(
+    timers.postpone_throttle_removal(
         at(4),
         &world.image,
         &command_that_sets_config(THROTTLE_RATE_KEY, "5", true),

@@ -449,7 +449,7 @@ fn create_partitions_validates_counts_and_assignments() {
             more("t", i32::MAX, None),
             Err(CreatePartitionsError::TooMany { max: 131_071 }),
         ),
-        // 131,072 is the smallest partition count that is rejected. If such a topic were deleted, restoring it would take more metadata
+        // 131,072 is the smallest partition count that is refused. If such a topic were deleted, restoring it would take more metadata
         // records than one operation may write.
         (
             more("t", 131_072, None),
