@@ -38,7 +38,7 @@ const CONCURRENT_LARGE_LOGIN_FRAMES_MAX: usize = 4;
 /// A thread reads only a few large login frames at a time. Once it is a frame's turn, the rest of that frame must arrive within this time.
 const LARGE_LOGIN_FRAME_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Authenticates the new connections of one network thread.
+/// Authenticates the new connections of one data core.
 #[derive(Debug)]
 pub(super) struct ConnectionAuthenticator {
     policy: Arc<Policy>,
@@ -69,7 +69,8 @@ impl ConnectionAuthenticator {
     /// requires neither, this returns at once and passes no principal.
     pub(super) async fn authenticate_if_required(
         &self,
-        (socket, address): (TcpStream, IpAddr),
+        socket: TcpStream,
+        address: IpAddr,
         service: &mut impl Service,
         client_id: &mut Option<String>,
     ) -> Result<AuthenticatedConnection, EndReason> {
@@ -79,9 +80,9 @@ impl ConnectionAuthenticator {
             return Ok(AuthenticatedConnection { stream, session });
         }
         let (mut place, displaced) = self.strangers.enter(address);
-        // Box the `run_tls_and_sasl` future. Otherwise the connection's task would hold that future's memory until the connection closes.
+        // Box the `authenticate` future. Otherwise the connection's task would hold that future's memory until the connection closes.
         let stream = tokio::select! {
-            stream = Box::pin(self.run_tls_and_sasl((socket, address), session.as_ref(), service, client_id, &mut place)) => stream,
+            stream = Box::pin(self.authenticate(socket, address, session.as_ref(), service, client_id, &mut place)) => stream,
             () = tokio::time::sleep(AUTHENTICATION_TIMEOUT) => Err(connection_refused_because(format!("the client did not finish its \
                 handshake and login within {} s", AUTHENTICATION_TIMEOUT.as_secs()))),
             _ = displaced => Err(connection_refused_because("too many connections have not finished their handshake and login")),
@@ -94,9 +95,11 @@ impl ConnectionAuthenticator {
         Ok(AuthenticatedConnection { stream, session })
     }
 
-    async fn run_tls_and_sasl(
+    /// Runs the TLS handshake and the SASL login.
+    async fn authenticate(
         &self,
-        (socket, address): (TcpStream, IpAddr),
+        socket: TcpStream,
+        address: IpAddr,
         session: Option<&Rc<Session>>,
         service: &mut impl Service,
         client_id: &mut Option<String>,
@@ -170,7 +173,7 @@ impl ConnectionAuthenticator {
                 *client_id = super::connection::read_client_id(&frame);
             }
             let reply = session
-                .reply_if_login_or_forbidden_request(&frame)
+                .intercept_request(&frame)
                 .unwrap_or_else(|| service.start(frame));
             let sent = match reply.settled().await {
                 Reply::Ready(response) => {

@@ -28,7 +28,7 @@ const CACHE_LINE_BYTES: usize = 64;
 /// How often the pool frees the buffers that were not used during the last interval.
 const POOL_SHRINK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The idle receive buffers of one network thread.
+/// The idle receive buffers of one data core.
 #[derive(Debug, Default)]
 pub(crate) struct BufferPool {
     small: BufferStack,
@@ -179,12 +179,12 @@ impl MemoryBudget {
     /// Reserves `size` bytes if they fit into this budget and its parents. A budget in which nothing is reserved accepts any size.
     /// Otherwise a frame that is larger than the whole budget could never be read.
     pub(crate) fn try_reserve(self: &Arc<Self>, size: usize) -> Option<Reservation> {
-        let mut share = Reservation {
+        let mut reservation = Reservation {
             budget: self.clone(),
             size: 0,
             overdraws: false,
         };
-        share.try_grow_to(size).then_some(share)
+        reservation.try_grow_to(size).then_some(reservation)
     }
 
     /// Adds `more` bytes to a reservation of `held` bytes, and returns whether that succeeded.

@@ -84,10 +84,7 @@ pub(super) struct ConnectionRates {
 
 impl ConnectionRates {
     /// Counts a new connection against the listener's overall rate. Returns how long the listener must pause before its next `accept`.
-    pub(super) fn record_connection_and_get_accept_delay(
-        &mut self,
-        quota: &ConnectionQuota,
-    ) -> Duration {
+    pub(super) fn record_accept(&mut self, quota: &ConnectionQuota) -> Duration {
         let Some(rate) = quota.0.load().rate else {
             return Duration::ZERO;
         };

@@ -1,6 +1,6 @@
-//! Serves one client connection, which stays on the same network thread for its whole life.
+//! Serves one client connection, which stays on the same data core for its whole life.
 //!
-//! The connection reads frames, starts a request for each frame, and writes the responses. It works in time slices: after a limited time or
+//! The connection reads frames, starts a request for each frame, and writes the responses. It works in turns: after a limited time or
 //! number of bytes, it yields to the thread's other connections.
 //!
 //! - Invariant W2: requests start in order and are answered in order, but several can be waiting at once. A request in the state `Held`
@@ -31,7 +31,7 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
 pub(crate) use self::end::{EndReason, read_client_id};
-use self::turn::{TimeSlice, yield_to_other_tasks};
+use self::turn::{Turn, yield_to_other_tasks};
 use super::admit::AuthenticatedConnection;
 use super::buffer::{
     BufferPool, LARGE_BUFFER_BYTES, MemoryBudget, Reservation, SMALL_BUFFER_BYTES,
@@ -47,9 +47,9 @@ use crate::reply::{CloseReason, Holding, Pending, Reply, Response, Service};
 /// The length of a frame's size prefix.
 const SIZE_PREFIX_BYTES: usize = 4;
 /// A connection yields to the thread's other connections once it has read this many bytes, even if it has time left.
-const TIME_SLICE_READ_BYTES_MAX: usize = 4 << 20;
+const TURN_READ_BYTES_MAX: usize = 4 << 20;
 /// How long a connection may run before it yields to the thread's other connections.
-const TIME_SLICE_DURATION: Duration = Duration::from_micros(500);
+const TURN_DURATION: Duration = Duration::from_micros(500);
 /// A connection starts no further request while its unsent responses occupy at least this many bytes of memory.
 const UNSENT_RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// The factor by which a full read buffer grows, up to the size of the frame being received. The buffer grows in such steps only if
@@ -75,7 +75,7 @@ pub struct ConnectionLimits {
     pub idle: Duration,
 }
 
-/// The state that all connections of one network thread share.
+/// The state that all connections of one data core share.
 #[derive(Debug)]
 pub(crate) struct PerThreadState {
     pub(crate) pool: RefCell<BufferPool>,
@@ -103,7 +103,7 @@ struct UnansweredRequest {
     /// so that the memory stays reserved.
     holding: Option<Holding>,
     /// The waker of the pending reply. `None` if no reply is pending, or if the reply has not been polled yet.
-    wakeup: Option<Arc<RequestWaker>>,
+    request_waker: Option<Arc<RequestWaker>>,
     stopwatch: Stopwatch,
 }
 
@@ -142,27 +142,29 @@ impl Wake for RequestWaker {
 
 impl UnansweredRequest {
     /// Polls the pending reply until it completes or has to wait. Returns whether `self.state` changed.
-    fn poll(&mut self, turn: &TimeSlice, cx: &mut Context<'_>) -> bool {
+    fn poll(&mut self, turn: &Turn, cx: &mut Context<'_>) -> bool {
         let mut changed = false;
         while let ReplyState::Waiting(pending) | ReplyState::Held(pending) = &mut self.state {
-            let wakeup = match &self.wakeup {
-                Some(wakeup) if wakeup.connection.will_wake(cx.waker()) => wakeup,
-                _ => self.wakeup.insert(Arc::new(RequestWaker {
+            let request_waker = match &self.request_waker {
+                Some(request_waker) if request_waker.connection.will_wake(cx.waker()) => {
+                    request_waker
+                }
+                _ => self.request_waker.insert(Arc::new(RequestWaker {
                     is_woken: AtomicBool::new(true),
                     connection: cx.waker().clone(),
                 })),
             };
-            if !wakeup.is_woken.swap(false, Ordering::AcqRel) {
+            if !request_waker.is_woken.swap(false, Ordering::AcqRel) {
                 break;
             }
-            let waker = Waker::from(wakeup.clone());
+            let waker = Waker::from(request_waker.clone());
             self.stopwatch.record_handler_wait_time();
             let polled = pending.as_mut().poll(&mut Context::from_waker(&waker));
             turn.update_longest_handler_call(self.stopwatch.record_handler_run_time());
             match polled {
                 Poll::Ready(reply) => {
                     self.state = reply.into();
-                    self.wakeup = None;
+                    self.request_waker = None;
                 }
                 Poll::Pending => break,
             }
@@ -187,11 +189,11 @@ pub(crate) struct Connection<S> {
     longest_frame: usize,
     /// The memory reserved for the frame in `buffer`: the received bytes plus room for the next read. Nothing is reserved until the frame's
     /// size prefix has arrived.
-    share: Option<Reservation>,
+    reservation: Option<Reservation>,
     /// Detects whether the incomplete frame in `buffer` has stalled.
     stall_detector: StallDetector,
     /// The unanswered requests, in the order of their arrival.
-    slots: VecDeque<UnansweredRequest>,
+    unanswered: VecDeque<UnansweredRequest>,
     output: UnsentResponses,
     /// For each response in `output`, the stopwatch that measures the latency of its request.
     response_stopwatches: VecDeque<Stopwatch>,
@@ -199,7 +201,7 @@ pub(crate) struct Connection<S> {
     end: Option<EndReason>,
     /// The client id of the first request, for log messages.
     client_id: Option<String>,
-    freed: Option<Pin<Box<OwnedNotified>>>,
+    memory_freed: Option<Pin<Box<OwnedNotified>>>,
     stopping: Pin<Box<OwnedNotified>>,
     idle: Pin<Box<Sleep>>,
     /// Set while the client is throttled for exceeding a quota. No request starts until this timer expires.
@@ -225,14 +227,14 @@ impl<S: Service> Connection<S> {
             buffer: BytesMut::new(),
             last_frame: 0,
             longest_frame: 0,
-            share: None,
+            reservation: None,
             stall_detector: StallDetector::new(shared.frame_within),
-            slots: VecDeque::new(),
+            unanswered: VecDeque::new(),
             output: UnsentResponses::default(),
             response_stopwatches: VecDeque::new(),
             end: None,
             client_id: None,
-            freed: None,
+            memory_freed: None,
             stopping,
             idle: Box::pin(tokio::time::sleep_until(
                 last_active_at + shared.idle_timeout(),
@@ -250,19 +252,19 @@ impl<S: Service> Connection<S> {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<EndReason> {
-        let turn = TimeSlice::begin();
-        let polled = self.poll_until_blocked_or_time_slice_ends(&turn, cx);
-        turn.finish_and_report_duration(self.client_id.as_deref());
+        let turn = Turn::begin();
+        let polled = self.poll_turn(&turn, cx);
+        turn.finish(self.client_id.as_deref());
         match polled {
             Poll::Ready(Ok(end) | Err(end)) => Poll::Ready(end),
             Poll::Pending => Poll::Pending,
         }
     }
 
-    /// Starts requests, writes responses and reads frames, until no step can make progress or the time slice (`turn`) is used up.
-    fn poll_until_blocked_or_time_slice_ends(
+    /// Starts requests, writes responses and reads frames, until no step can make progress or the turn is used up.
+    fn poll_turn(
         &mut self,
-        turn: &TimeSlice,
+        turn: &Turn,
         cx: &mut Context<'_>,
     ) -> Poll<Result<EndReason, EndReason>> {
         let mut read = 0;
@@ -277,7 +279,7 @@ impl<S: Service> Connection<S> {
                 return Poll::Ready(Ok(self.end.take().unwrap_or(EndReason::Left)));
             }
             let is_over =
-                written == Poll::Ready(WriteOutcome::Yield) || read >= TIME_SLICE_READ_BYTES_MAX;
+                written == Poll::Ready(WriteOutcome::Yield) || read >= TURN_READ_BYTES_MAX;
             if is_over || (progress && turn.is_over()) {
                 yield_to_other_tasks(cx);
                 return Poll::Pending;
@@ -298,12 +300,12 @@ impl<S: Service> Connection<S> {
     /// Frees the queue capacity that is left over from a burst of pipelined requests, once the queues are empty.
     fn shrink_idle_queues(&mut self) {
         let is_large = self
-            .slots
+            .unanswered
             .capacity()
             .max(self.response_stopwatches.capacity())
             > IDLE_QUEUE_CAPACITY_MAX;
-        if is_large && self.slots.is_empty() && self.output.is_empty() {
-            self.slots.shrink_to_fit();
+        if is_large && self.unanswered.is_empty() && self.output.is_empty() {
+            self.unanswered.shrink_to_fit();
             self.response_stopwatches.shrink_to_fit();
             self.output = UnsentResponses::default();
         }
@@ -326,7 +328,7 @@ impl<S: Service> Connection<S> {
                 | EndReason::Socket(_),
             ) => true,
             Some(EndReason::Stopping | EndReason::Frame(_) | EndReason::Closed(_)) => {
-                self.slots.is_empty()
+                self.unanswered.is_empty()
                     && self.output.is_empty()
                     && !self.stream.has_unsent_tls_bytes()
             }
@@ -334,27 +336,27 @@ impl<S: Service> Connection<S> {
     }
 
     /// Splits complete frames off the buffer and starts their requests. Returns whether it made progress.
-    fn start_buffered_requests(&mut self, turn: &TimeSlice) -> bool {
+    fn start_buffered_requests(&mut self, turn: &Turn) -> bool {
         let mut progress = false;
-        while self.apply_login_and_throttle_then_check_ready() && !(progress && turn.is_over()) {
+        while self.prepare_next_request() && !(progress && turn.is_over()) {
             match self.take_next_frame() {
-                Ok(Some((frame, share))) => {
+                Ok(Some((frame, reservation))) => {
                     progress = true;
-                    let holding: Holding = Arc::new(share);
+                    let holding: Holding = Arc::new(reservation);
                     let mut stopwatch = Stopwatch::start(&frame, self.last_read);
                     let own = self
                         .session
                         .as_ref()
-                        .and_then(|session| session.reply_if_login_or_forbidden_request(&frame));
+                        .and_then(|session| session.intercept_request(&frame));
                     let reply =
                         own.unwrap_or_else(|| self.service.start_holding(frame, holding.clone()));
                     turn.update_longest_handler_call(stopwatch.record_handler_run_time());
                     let state = ReplyState::from(reply);
                     let is_last = matches!(state, ReplyState::Close(_));
-                    self.slots.push_back(UnansweredRequest {
+                    self.unanswered.push_back(UnansweredRequest {
                         state,
                         holding: Some(holding),
-                        wakeup: None,
+                        request_waker: None,
                         stopwatch,
                     });
                     if is_last {
@@ -381,7 +383,7 @@ impl<S: Service> Connection<S> {
     }
 
     /// Applies any login result or quota throttle that earlier requests have caused. Returns whether the next request may start.
-    fn apply_login_and_throttle_then_check_ready(&mut self) -> bool {
+    fn prepare_next_request(&mut self) -> bool {
         match self
             .session
             .as_ref()
@@ -402,10 +404,11 @@ impl<S: Service> Connection<S> {
     /// Whether the next request may start. Unsent responses count towards the limits, because small requests can have large responses that
     /// the client never reads.
     fn may_start_request(&self) -> bool {
-        let last = self.slots.back().map(|slot| &slot.state);
+        let last = self.unanswered.back().map(|request| &request.state);
         self.end.is_none()
             && self.throttle.is_none()
-            && self.slots.len() + self.output.response_count() < self.shared.limits.in_flight_count
+            && self.unanswered.len() + self.output.response_count()
+                < self.shared.limits.in_flight_count
             && self.output.buffered_bytes() < UNSENT_RESPONSE_BYTES_MAX
             && !matches!(last, Some(ReplyState::Held(_) | ReplyState::Close(_)))
     }
@@ -427,18 +430,18 @@ impl<S: Service> Connection<S> {
         self.last_frame = size;
         self.longest_frame = self.longest_frame.max(size);
         self.stall_detector.reset();
-        Ok(frame::cut(&mut self.buffer, limit)?.zip(self.share.take()))
+        Ok(frame::cut(&mut self.buffer, limit)?.zip(self.reservation.take()))
     }
 
     /// Reserves memory in the budget for the current frame: twice the bytes received so far, at least `SMALL_BUFFER_BYTES`, but at most the
-    /// frame's `size`. If the budget has no room, returns false and subscribes `self.freed` to the next release of memory.
+    /// frame's `size`. If the budget has no room, returns false and subscribes `self.memory_freed` to the next release of memory.
     fn reserve_frame_memory(&mut self, size: usize) -> bool {
         let received = self.buffer.len() - SIZE_PREFIX_BYTES;
         let wanted = size.min((2 * received).max(SMALL_BUFFER_BYTES)).max(1);
         if self
-            .share
+            .reservation
             .as_ref()
-            .is_some_and(|share| share.size() >= wanted)
+            .is_some_and(|reservation| reservation.size() >= wanted)
         {
             return true;
         }
@@ -447,24 +450,24 @@ impl<S: Service> Connection<S> {
         let widest = small.unwrap_or(&self.shared.budget);
         // Start listening for freed memory before trying to reserve, so that memory freed in between is not missed. There is no need to
         // listen to the connection's own budget, because whatever is freed there is also freed in the listener's budget.
-        let freed = widest.wait_for_next_release();
-        let is_taken = match &mut self.share {
-            Some(share) => share.try_grow_to(wanted),
-            share => {
-                *share = small.unwrap_or(&self.budget).try_reserve(wanted);
-                share.is_some()
+        let memory_freed = widest.wait_for_next_release();
+        let is_taken = match &mut self.reservation {
+            Some(reservation) => reservation.try_grow_to(wanted),
+            reservation => {
+                *reservation = small.unwrap_or(&self.budget).try_reserve(wanted);
+                reservation.is_some()
             }
         };
-        self.freed = (!is_taken).then(|| Box::pin(freed));
+        self.memory_freed = (!is_taken).then(|| Box::pin(memory_freed));
         is_taken
     }
 
-    fn poll_pending_replies(&mut self, turn: &TimeSlice, cx: &mut Context<'_>) -> bool {
+    fn poll_pending_replies(&mut self, turn: &Turn, cx: &mut Context<'_>) -> bool {
         let mut progress = false;
-        for slot in &mut self.slots {
-            let changed = slot.poll(turn, cx);
+        for request in &mut self.unanswered {
+            let changed = request.poll(turn, cx);
             progress |= changed;
-            // Stop when the time slice is used up. The remaining slots keep their wake-up flags, so they are polled next time.
+            // Stop when the turn is used up. The remaining requests keep their wake-up flags, so they are polled next time.
             if changed && turn.is_over() {
                 break;
             }
@@ -472,28 +475,28 @@ impl<S: Service> Connection<S> {
         progress
     }
 
-    /// Removes the completed requests from the front of `slots`, and queues their responses in `output`. Returns whether it removed any.
+    /// Removes the completed requests from the front of `unanswered`, and queues their responses in `output`. Returns whether it removed any.
     fn queue_ready_responses(&mut self) -> bool {
         let mut progress = false;
-        let is_decided = |slot: &mut UnansweredRequest| {
+        let is_decided = |request: &mut UnansweredRequest| {
             matches!(
-                slot.state,
+                request.state,
                 ReplyState::Ready(_) | ReplyState::Silent | ReplyState::Close(_)
             )
         };
-        while let Some(mut slot) = self.slots.pop_front_if(is_decided) {
+        while let Some(mut request) = self.unanswered.pop_front_if(is_decided) {
             progress = true;
-            match slot.state {
+            match request.state {
                 ReplyState::Ready(response) => {
-                    slot.stopwatch.set_response_bytes(response.segments.len);
-                    self.response_stopwatches.push_back(slot.stopwatch);
-                    self.output.push(response, slot.holding);
+                    request.stopwatch.set_response_bytes(response.segments.len);
+                    self.response_stopwatches.push_back(request.stopwatch);
+                    self.output.push(response, request.holding);
                 }
                 ReplyState::Close(reason) => {
-                    self.slots.clear();
+                    self.unanswered.clear();
                     self.end = Some(EndReason::Closed(reason));
                 }
-                _ => self.service.finished(&slot.stopwatch.stop()),
+                _ => self.service.finished(&request.stopwatch.stop()),
             }
         }
         progress
@@ -570,16 +573,16 @@ impl<S: Service> Connection<S> {
 
     /// Whether the next frame is incomplete, and the limits allow reading more of it.
     fn may_read_more(&self) -> bool {
-        self.may_start_request() && self.bytes_readable_within_reservation() > 0
+        self.may_start_request() && self.readable_bytes() > 0
     }
 
     /// The number of bytes that may be read before more budget has to be reserved.
-    fn bytes_readable_within_reservation(&self) -> usize {
+    fn readable_bytes(&self) -> usize {
         match self.buffer.len().checked_sub(SIZE_PREFIX_BYTES) {
             None => SMALL_BUFFER_BYTES,
             Some(received) => {
-                let share = self.share.as_ref().map_or(0, Reservation::size);
-                share.saturating_sub(received)
+                let reservation = self.reservation.as_ref().map_or(0, Reservation::size);
+                reservation.saturating_sub(received)
             }
         }
     }
@@ -613,18 +616,17 @@ impl<S: Service> Connection<S> {
         } else {
             0
         };
-        let missing =
-            (whole.saturating_sub(received) + ahead).min(self.bytes_readable_within_reservation());
+        let missing = (whole.saturating_sub(received) + ahead).min(self.readable_bytes());
         missing.min(self.buffer.capacity() - received).max(1)
     }
 
     /// Returns `Ready` if one of these events has occurred: memory was returned to the memory budget, the shutdown was signalled, a quota
     /// throttle ended, or the frame being received has stalled.
     fn poll_timers_and_signals(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if let Some(freed) = &mut self.freed
-            && freed.as_mut().poll(cx).is_ready()
+        if let Some(memory_freed) = &mut self.memory_freed
+            && memory_freed.as_mut().poll(cx).is_ready()
         {
-            self.freed = None;
+            self.memory_freed = None;
             return Poll::Ready(());
         }
         if self.end.is_some() {
@@ -665,7 +667,7 @@ impl<S: Service> Connection<S> {
         loop {
             ready!(self.idle.as_mut().poll(cx));
             let idle_at = self.last_active_at + self.shared.idle_timeout();
-            if idle_at <= Instant::now() && self.slots.is_empty() {
+            if idle_at <= Instant::now() && self.unanswered.is_empty() {
                 return Poll::Ready(());
             }
             let next = idle_at.max(Instant::now() + Duration::from_secs(1));

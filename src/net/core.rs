@@ -1,4 +1,4 @@
-//! A network thread, also called a *core* or *data core*. It has its own single-threaded runtime, and serves some of a listener's
+//! A *data core*, or *core* for short, is a thread of the data plane. It has its own single-threaded runtime, and serves some of a listener's
 //! connections.
 
 use std::cell::RefCell;
@@ -27,7 +27,7 @@ use super::file_buffer;
 use super::listener::Guard;
 use crate::reply::{CloseReason, Service};
 
-/// The maximum number of accepted sockets that can wait in one network thread's queue.
+/// The maximum number of accepted sockets that can wait in one data core's queue.
 const QUEUED_SOCKETS_MAX: usize = 128;
 /// After this many new sockets, a thread lets its connections run. Tokio would take 128 sockets for every 61 tasks that it polls, so a
 /// flood would pile up connections that are not yet counted as unauthenticated, or are evicted but still open.
@@ -35,13 +35,13 @@ const NEW_SOCKETS_PER_TURN: usize = 8;
 
 /// The listener's handle to one of the threads that serve its connections.
 #[derive(Debug)]
-pub(crate) struct NetworkThread {
+pub(crate) struct DataCore {
     sockets: mpsc::Sender<AssignedSocket>,
     pub(super) connections: Arc<AtomicUsize>,
     thread: JoinHandle<()>,
 }
 
-/// An accepted socket in a network thread's queue. It already counts as one of that thread's connections.
+/// An accepted socket in a data core's queue. It already counts as one of that thread's connections.
 #[derive(Debug)]
 struct AssignedSocket {
     socket: TcpStream,
@@ -52,7 +52,7 @@ struct AssignedSocket {
     descriptor: Option<DescriptorGuard>,
 }
 
-/// A guard that decrements a network thread's connection count when it is dropped.
+/// A guard that decrements a data core's connection count when it is dropped.
 #[derive(Debug)]
 struct ConnectionCountGuard(Arc<AtomicUsize>);
 
@@ -62,9 +62,9 @@ impl Drop for ConnectionCountGuard {
     }
 }
 
-/// The settings and shared state with which a network thread starts.
+/// The settings and shared state with which a data core starts.
 #[derive(Clone, Debug)]
-pub(crate) struct NetworkThreadConfig {
+pub(crate) struct DataCoreConfig {
     pub(crate) index: usize,
     pub(crate) limits: ConnectionLimits,
     pub(crate) budget: Arc<MemoryBudget>,
@@ -83,19 +83,19 @@ pub(crate) struct NetworkThreadConfig {
     pub(crate) grace: Duration,
 }
 
-/// Creates the services for the connections of a network thread (a *core*). It runs inside that thread's runtime, so it can spawn tasks.
+/// Creates the services for the connections of a data core. It runs inside that thread's runtime, so it can spawn tasks.
 pub trait CoreStart: Clone + Send + 'static {
     /// The service that handles the requests of one connection.
     type Service: Service;
 
-    /// Called once on each network thread, with the thread's index as `core`. Returns a function that creates the service for a connection
+    /// Called once on each data core, with the thread's index as `core`. Returns a function that creates the service for a connection
     /// from the given address.
     fn start(self, core: usize) -> Box<dyn Fn(SocketAddr) -> Self::Service>;
 }
 
-impl NetworkThread {
+impl DataCore {
     /// Spawns the thread, with a single-threaded runtime.
-    pub(crate) fn start<F: CoreStart>(config: NetworkThreadConfig, start: F) -> io::Result<Self> {
+    pub(crate) fn start<F: CoreStart>(config: DataCoreConfig, start: F) -> io::Result<Self> {
         let (sockets, assigned) = mpsc::channel(QUEUED_SOCKETS_MAX);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
@@ -125,12 +125,12 @@ impl NetworkThread {
         &self,
         socket: TcpStream,
         peer: SocketAddr,
-        of_ip: PerIpConnectionPermit,
+        ip_permit: PerIpConnectionPermit,
         delay: Duration,
         descriptor: Option<DescriptorGuard>,
     ) -> bool {
         self.connections.fetch_add(1, Ordering::AcqRel);
-        let count_guards = (ConnectionCountGuard(self.connections.clone()), of_ip);
+        let count_guards = (ConnectionCountGuard(self.connections.clone()), ip_permit);
         self.sockets
             .blocking_send(AssignedSocket {
                 socket,
@@ -158,7 +158,7 @@ impl NetworkThread {
 }
 
 async fn serve_assigned_sockets<F: CoreStart>(
-    config: NetworkThreadConfig,
+    config: DataCoreConfig,
     start: F,
     mut assigned: mpsc::Receiver<AssignedSocket>,
 ) {
@@ -171,7 +171,7 @@ async fn serve_assigned_sockets<F: CoreStart>(
     });
     let own = shared.clone();
     tokio::task::spawn_local(async move { shrink_pool_periodically(&own.pool).await });
-    let admission = Rc::new(ConnectionAuthenticator::new(
+    let authenticator = Rc::new(ConnectionAuthenticator::new(
         config.policy,
         config.strangers_max,
     ));
@@ -194,7 +194,7 @@ async fn serve_assigned_sockets<F: CoreStart>(
         match configure_socket(socket, config.guard.silence_max) {
             Ok(socket) => {
                 let service = ConnectionLimitingService::new(service(peer), descriptor);
-                let admission = admission.clone();
+                let authenticator = authenticator.clone();
                 let shared = shared.clone();
                 let unauthenticated = config.unauthenticated.clone();
                 connections.spawn_local(async move {
@@ -203,7 +203,7 @@ async fn serve_assigned_sockets<F: CoreStart>(
                     // memory for two copies of the future.
                     let (end, client_id) = tokio::select! {
                         biased;
-                        ended = run_connection((socket, peer, delay), service, (admission, shared), stopping) => ended,
+                        ended = run_connection(socket, peer, delay, service, authenticator, shared, stopping) => ended,
                         () = displaced => (EndReason::Displaced, None),
                     };
                     unauthenticated.add(matches!(end, EndReason::Closed(CloseReason::Refused(_))).into());
@@ -229,9 +229,12 @@ async fn serve_assigned_sockets<F: CoreStart>(
 
 /// Waits for `delay`, then authenticates and serves one connection. Returns why it ended, and its client id.
 async fn run_connection<S: Service>(
-    (socket, peer, delay): (tokio::net::TcpStream, SocketAddr, Duration),
+    socket: tokio::net::TcpStream,
+    peer: SocketAddr,
+    delay: Duration,
     mut service: S,
-    (admission, shared): (Rc<ConnectionAuthenticator>, Rc<PerThreadState>),
+    authenticator: Rc<ConnectionAuthenticator>,
+    shared: Rc<PerThreadState>,
     stopping: OwnedNotified,
 ) -> (EndReason, Option<String>) {
     let mut stopping = Box::pin(stopping);
@@ -240,8 +243,8 @@ async fn run_connection<S: Service>(
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
-        admission
-            .authenticate_if_required((socket, peer.ip()), &mut service, &mut client_id)
+        authenticator
+            .authenticate_if_required(socket, peer.ip(), &mut service, &mut client_id)
             .await
     };
     let admitted = tokio::select! {

@@ -11,8 +11,8 @@
 //! - A connection whose first request was served is never closed to make room.
 
 mod accounted;
-mod lobby;
 mod shares;
+mod spare;
 #[cfg(test)]
 mod tests;
 
@@ -27,9 +27,9 @@ use ottla_telemetry::holdings::{Hold, Holdings, Kind, Pool, Refusal, Size};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 pub(crate) use self::accounted::ConnectionLimitingService;
-use self::lobby::{SpareDescriptorPermit, SpareDescriptorPool};
 pub use self::shares::Process;
 use self::shares::{CallerKind, DescriptorLimitsByUse, DirectoryFileCounts, IDLE_CONNECTION_BYTES};
+use self::spare::{SpareDescriptorPermit, SpareDescriptorPool};
 
 const RESOURCE_USAGE_PER_CONNECTION: Size = Size::one(IDLE_CONNECTION_BYTES as u64);
 
@@ -100,22 +100,21 @@ struct ClientConnectionCapacity {
 #[derive(Debug)]
 pub(crate) struct ListenerDescriptorAccounting {
     descriptors: Arc<Descriptors>,
-    lobby: Arc<SpareDescriptorPool>,
+    spare_descriptors: Arc<SpareDescriptorPool>,
 }
 
 impl ListenerDescriptorAccounting {
     pub(crate) fn new(descriptors: Arc<Descriptors>) -> Self {
-        let lobby = SpareDescriptorPool::new(descriptors.shares.lobby);
-        Self { descriptors, lobby }
+        let spare_descriptors = SpareDescriptorPool::new(descriptors.shares.spare);
+        Self {
+            descriptors,
+            spare_descriptors,
+        }
     }
 
     /// Accounts for a new connection's descriptor. If descriptors are scarce, this may evict another connection that has sent no request
     /// yet. An eviction increments `refused`.
-    pub(crate) fn reserve_descriptor_for_new_connection(
-        &self,
-        address: IpAddr,
-        refused: &Counter,
-    ) -> DescriptorGuard {
+    pub(crate) fn reserve_descriptor(&self, address: IpAddr, refused: &Counter) -> DescriptorGuard {
         let descriptors = self.descriptors.clone();
         let room = descriptors.recompute_limits();
         if shares::has_room_for_unidentified_client(room.limit, room.free) {
@@ -123,7 +122,7 @@ impl ListenerDescriptorAccounting {
                 .holdings
                 .holder(principal::ANONYMOUS, "", address);
             return DescriptorGuard {
-                charge: Some(DescriptorReservation::Ledger(
+                reservation: Some(DescriptorReservation::Ledger(
                     holder.hold(Kind::Connections, RESOURCE_USAGE_PER_CONNECTION),
                 )),
                 displaced: None,
@@ -131,9 +130,11 @@ impl ListenerDescriptorAccounting {
                 address,
             };
         }
-        let (ticket, displaced) = self.lobby.acquire_evicting_if_full(address, refused);
+        let (permit, displaced) = self
+            .spare_descriptors
+            .acquire_evicting_if_full(address, refused);
         DescriptorGuard {
-            charge: Some(DescriptorReservation::SpareDescriptorPool { _ticket: ticket }),
+            reservation: Some(DescriptorReservation::SpareDescriptorPool { _permit: permit }),
             displaced: Some(displaced),
             descriptors,
             address,
@@ -147,7 +148,7 @@ pub(crate) struct DescriptorGuard {
     descriptors: Arc<Descriptors>,
     address: IpAddr,
     /// The pool of descriptors that this connection counts against. `None` once the connection has been refused.
-    charge: Option<DescriptorReservation>,
+    reservation: Option<DescriptorReservation>,
     /// When descriptors are scarce, a new connection borrows one from the listener's `SpareDescriptorPool`. This resolves when the
     /// connection is evicted from that pool or leaves it.
     ///
@@ -157,7 +158,7 @@ pub(crate) struct DescriptorGuard {
 
 #[derive(Debug)]
 enum DescriptorReservation {
-    SpareDescriptorPool { _ticket: SpareDescriptorPermit },
+    SpareDescriptorPool { _permit: SpareDescriptorPermit },
     Ledger(Hold),
     Reserve { _permit: OwnedSemaphorePermit },
 }
@@ -165,7 +166,7 @@ enum DescriptorReservation {
 impl DescriptorGuard {
     fn uses_spare_descriptor(&self) -> bool {
         matches!(
-            self.charge,
+            self.reservation,
             Some(DescriptorReservation::SpareDescriptorPool { .. })
         )
     }
@@ -173,7 +174,7 @@ impl DescriptorGuard {
     /// Charges the connection's file descriptor to the client that has just logged in, without waiting for its first request. Does nothing
     /// if the connection uses one of the spare descriptors that the listener keeps for new connections.
     fn attribute_to_logged_in_client(&mut self, principal: &str, client_id: &str) {
-        if let Some(DescriptorReservation::Ledger(hold)) = &mut self.charge {
+        if let Some(DescriptorReservation::Ledger(hold)) = &mut self.reservation {
             let holdings = &self.descriptors.holdings;
             hold.move_to(&holdings.holder(principal, client_id, self.address));
         }
@@ -181,14 +182,14 @@ impl DescriptorGuard {
 
     /// Counts the connection's file descriptor against the client's connection limit, and fails if that limit is reached. A connection from
     /// another node or from the `ottla` CLI may take one of the descriptors reserved for those instead. Called at the first request.
-    fn count_against_callers_connection_limit(
+    fn charge_to_caller(
         &mut self,
         caller: CallerKind,
         principal: &str,
         client_id: &str,
     ) -> Result<(), Refusal> {
         // Release the charge that was made when the connection was accepted, so that the connection is not counted twice.
-        self.charge = None;
+        self.reservation = None;
         let descriptors = &self.descriptors;
         let room = descriptors.recompute_limits();
         let reserve = match caller {
@@ -201,7 +202,7 @@ impl DescriptorGuard {
             CallerKind::Tool | CallerKind::Client => None,
         };
         if let Some(permit) = reserve.and_then(|it| it.clone().try_acquire_owned().ok()) {
-            self.charge = Some(DescriptorReservation::Reserve { _permit: permit });
+            self.reservation = Some(DescriptorReservation::Reserve { _permit: permit });
             return Ok(());
         }
         let holder = descriptors
@@ -210,7 +211,7 @@ impl DescriptorGuard {
         if !principal::is_node(principal) {
             holder.admit(Kind::Connections, RESOURCE_USAGE_PER_CONNECTION)?;
         }
-        self.charge = Some(DescriptorReservation::Ledger(
+        self.reservation = Some(DescriptorReservation::Ledger(
             holder.hold(Kind::Connections, RESOURCE_USAGE_PER_CONNECTION),
         ));
         Ok(())
@@ -219,7 +220,7 @@ impl DescriptorGuard {
 
 impl Drop for DescriptorGuard {
     fn drop(&mut self) {
-        self.charge = None;
+        self.reservation = None;
         self.descriptors.recompute_limits();
     }
 }

@@ -1,6 +1,6 @@
 //! Opens TCP connections to other processes.
 //!
-//! - A socket that has connected to itself is rejected. This can happen if nothing listens on a local port in the ephemeral range, and the
+//! - A socket that has connected to itself is discarded. This can happen if nothing listens on a local port in the ephemeral range, and the
 //!   kernel picks that same port as the source. The connection would look like the peer, and occupy the port that the peer needs.
 //! - A host name that does not resolve is logged, so that an operator can distinguish a DNS problem from a peer that is down.
 //! - The error of a failed connection names the addresses that the host name resolved to.
@@ -90,7 +90,7 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         let found: io::Result<Vec<SocketAddr>> = found.map(Iterator::collect);
         hosts::record_lookup(&host, found.as_deref().unwrap_or_default());
         if let Err(error) = &found {
-            warn_unless_recently_warned(
+            warn_unreachable(
                 &host,
                 format_args!("waiting for {host} to resolve, to connect to it: {error}"),
             );
@@ -102,7 +102,7 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Logs why `host` is unreachable. The warning is rate-limited, because callers retry many times per second.
-pub(super) fn warn_unless_recently_warned(host: &str, reason: std::fmt::Arguments<'_>) {
+pub(super) fn warn_unreachable(host: &str, reason: std::fmt::Arguments<'_>) {
     let now = clock::mono();
     let mut said = LAST_WARNING_TIME_BY_HOST.lock();
     let last = said.get(host);

@@ -1,4 +1,4 @@
-//! The buffer into which a network thread reads the file ranges of one write to a socket.
+//! The buffer into which a data core reads the file ranges of one write to a socket.
 //!
 //! - All connections of the thread share the buffer, and it is never cleared. It hands out only bytes that a read has filled completely,
 //!   so no client gets what was read for another.

@@ -1,7 +1,7 @@
-//! The network layer: listeners, the network threads (also called *data cores*) that serve their connections, and connections to other
+//! The network layer: listeners, the threads (*data cores*) that serve their connections, and connections to other
 //! nodes.
 //!
-//! A listener assigns each accepted connection to a network thread. This crate handles framing, ordering and authentication, and passes
+//! A listener assigns each accepted connection to a data core. This crate handles framing, ordering and authentication, and passes
 //! each request to a `Service`, which interprets it.
 //!
 //! - A connection stays on its thread, which both reads its requests and writes its responses.

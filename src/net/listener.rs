@@ -1,4 +1,4 @@
-//! Binds a port, accepts connections, and assigns each connection to the network thread with the fewest connections.
+//! Binds a port, accepts connections, and assigns each connection to the data core with the fewest connections.
 //!
 //! - The socket does not use `SO_REUSEPORT`, so a port that is already in use causes an error at startup.
 //! - A new connection that exceeds `max.connections` or `max.connections.per.ip` is closed at once.
@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 use super::buffer::{MemoryBudget, SMALL_BUFFER_BYTES};
 use super::by_ip::{ConnectionCountsByIp, ConnectionQuota, ConnectionRates};
 use super::connection::ConnectionLimits;
-use super::core::{CoreStart, NetworkThread, NetworkThreadConfig};
+use super::core::{CoreStart, DataCore, DataCoreConfig};
 use super::descriptors::{Descriptors, ListenerDescriptorAccounting};
 
 /// The pause after `accept` has failed, for example because no file descriptors are left.
@@ -34,7 +34,7 @@ const SMALL_REQUEST_BUDGET_DIVISOR: usize = 8;
 /// number is clamped to this minimum and maximum.
 const UNAUTHENTICATED_CONNECTION_LIMIT_BOUNDS: (usize, usize) = (256, 4_096);
 
-/// The settings and limits of a listener and its network threads.
+/// The settings and limits of a listener and its data cores.
 #[derive(Clone, Debug)]
 pub struct ListenerConfig {
     /// The number of threads that serve connections.
@@ -244,7 +244,7 @@ impl ConnectionCounts {
     }
 }
 
-/// A running listener and its network threads. Dropping it starts the same shutdown as `stop`, but does not wait for the threads.
+/// A running listener and its data cores. Dropping it starts the same shutdown as `stop`, but does not wait for the threads.
 #[derive(Debug)]
 pub struct Server {
     counts: Arc<ConnectionCounts>,
@@ -261,11 +261,11 @@ struct AcceptThread {
     /// A write to this pipe wakes the accept thread so that it can exit. The alternatives are unreliable. Shutting down the listening
     /// socket wakes the thread only on Linux. Connecting to the socket fails if the machine has lost the address or the backlog is full.
     waker: PipeWriter,
-    thread: JoinHandle<Vec<NetworkThread>>,
+    thread: JoinHandle<Vec<DataCore>>,
 }
 
 impl Server {
-    /// Starts the network threads and the accept thread. Small requests get a separate budget, in addition to `config.in_flight_bytes`.
+    /// Starts the data cores and the accept thread. Small requests get a separate budget, in addition to `config.in_flight_bytes`.
     ///
     /// # Errors
     /// Returns `StartError::Core` if a thread or its runtime cannot be created.
@@ -307,7 +307,7 @@ impl Server {
             UNAUTHENTICATED_CONNECTION_LIMIT_BOUNDS.1,
         );
         let core = |index| {
-            let config = NetworkThreadConfig {
+            let config = DataCoreConfig {
                 index,
                 limits: config.connection,
                 budget: budget.clone(),
@@ -320,7 +320,7 @@ impl Server {
                 accepting: accepting.clone(),
                 grace: config.grace,
             };
-            NetworkThread::start(config, start.clone())
+            DataCore::start(config, start.clone())
         };
         let cores = (0..config.core_count.max(1))
             .map(core)
@@ -383,11 +383,11 @@ impl Server {
                 server.stopping.notify_waiters();
             }
         }
-        NetworkThread::join_all(cores);
+        DataCore::join_all(cores);
     }
 
     /// Stops accepting connections, and returns the accept thread. The port is released when that thread has exited.
-    fn stop_accepting(&self, mut acceptor: AcceptThread) -> JoinHandle<Vec<NetworkThread>> {
+    fn stop_accepting(&self, mut acceptor: AcceptThread) -> JoinHandle<Vec<DataCore>> {
         self.accepting.store(false, Ordering::Release);
         // The write fails only if the thread has exited already.
         let _ = acceptor.waker.write_all(&[0]);
@@ -404,7 +404,7 @@ impl Drop for Server {
     }
 }
 
-/// The state of the thread that accepts connections, applies the connection limits, and assigns each connection to a network thread.
+/// The state of the thread that accepts connections, applies the connection limits, and assigns each connection to a data core.
 struct AcceptLoop {
     counts: Arc<ConnectionCounts>,
     socket: TcpListener,
@@ -416,11 +416,11 @@ struct AcceptLoop {
     by_ip: Arc<ConnectionCountsByIp>,
     rates: ConnectionRates,
     descriptors: Option<ListenerDescriptorAccounting>,
-    cores: Vec<NetworkThread>,
+    cores: Vec<DataCore>,
 }
 
 impl AcceptLoop {
-    fn run(mut self) -> Vec<NetworkThread> {
+    fn run(mut self) -> Vec<DataCore> {
         loop {
             let waited = self.wait_for_connection_or_stop();
             if !self.accepting.load(Ordering::Acquire) {
@@ -430,11 +430,8 @@ impl AcceptLoop {
                 Ok((socket, peer)) => {
                     // A dual-stack socket reports IPv4 peers in the form ::ffff:1.2.3.4. Convert such an address to plain IPv4.
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-                    self.assign_to_network_thread_or_refuse(socket, peer);
-                    sleep_blocking(
-                        self.rates
-                            .record_connection_and_get_accept_delay(&self.quota),
-                    );
+                    self.on_accept(socket, peer);
+                    sleep_blocking(self.rates.record_accept(&self.quota));
                 }
                 Err(error) => self.pause_after_accept_error(&error),
             }
@@ -450,8 +447,9 @@ impl AcceptLoop {
         Ok(())
     }
 
-    fn assign_to_network_thread_or_refuse(&mut self, socket: TcpStream, peer: SocketAddr) {
-        let Some(of_ip) = self.by_ip.try_add_connection(peer.ip()) else {
+    /// Assigns the connection to a data core, or refuses it if it exceeds a limit.
+    fn on_accept(&mut self, socket: TcpStream, peer: SocketAddr) {
+        let Some(ip_permit) = self.by_ip.try_add_connection(peer.ip()) else {
             tracing::warn!(listener = %self.name, %peer, "refused a connection: too many from this address (max.connections.per.ip)");
             self.counts.refused.add(1);
             return;
@@ -467,12 +465,10 @@ impl AcceptLoop {
         let count = self.counts.open();
         let fewest = self.cores.iter().min_by_key(|core| core.connection_count());
         let descriptors = self.descriptors.as_ref();
-        let pass = || {
-            descriptors
-                .map(|it| it.reserve_descriptor_for_new_connection(peer.ip(), &self.counts.refused))
-        };
+        let pass = || descriptors.map(|it| it.reserve_descriptor(peer.ip(), &self.counts.refused));
         let is_assigned = count < self.quota.connections_max()
-            && fewest.is_some_and(|core| core.assign_socket(socket, peer, of_ip, delay, pass()));
+            && fewest
+                .is_some_and(|core| core.assign_socket(socket, peer, ip_permit, delay, pass()));
         if is_assigned {
             self.counts.accepted.add(1);
         } else {
@@ -554,7 +550,7 @@ mod tests {
         Server::start(listener, &config, service).unwrap()
     }
 
-    /// Holds the network thread at a barrier. For each new socket, it then reports how many earlier sockets' tasks have not run yet.
+    /// Holds the data core at a barrier. For each new socket, it then reports how many earlier sockets' tasks have not run yet.
     #[derive(Clone)]
     struct BacklogProbe(Arc<Barrier>, SyncSender<usize>);
 
@@ -595,7 +591,7 @@ mod tests {
         server.stop();
     }
 
-    /// Regression: the network threads' grace periods ran one after the other, so a shutdown took ten seconds per thread.
+    /// Regression: the data cores' grace periods ran one after the other, so a shutdown took ten seconds per thread.
     #[test]
     fn the_shutdown_grace_periods_of_all_threads_run_concurrently() {
         const THREADS_PER_SERVER: usize = 8;

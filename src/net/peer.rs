@@ -40,7 +40,7 @@ const CORRELATION_ID_BYTES: usize = 4;
 const RECEIVE_BUFFER_LIFETIME: Duration = Duration::from_secs(5);
 
 /// The fraction of a SASL session's lifetime during which new requests may start.
-const USABLE_FRACTION_OF_SASL_SESSION_LIFETIME: f64 = 0.85;
+const USABLE_SESSION_FRACTION: f64 = 0.85;
 
 /// The limits and timeouts of an outgoing connection.
 #[derive(Clone, Copy, Debug)]
@@ -133,7 +133,7 @@ struct Writer {
 struct PendingRequest {
     correlation_id: i32,
     answer: oneshot::Sender<Result<Bytes, PeerError>>,
-    _slot: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// A future for a response frame, without its size prefix. It has no timeout.
@@ -153,7 +153,7 @@ impl Future for Awaited {
 }
 
 impl PeerConnection {
-    /// Connects to `host:port`, and runs the TLS handshake and the login if `security` requires them. If the peer rejects either step,
+    /// Connects to `host:port`, and runs the TLS handshake and the login if `security` requires them. If the peer refuses either step,
     /// tries again with `security.fallback`, if there is one. Must be called within a Tokio runtime, because it spawns a task.
     ///
     /// # Errors
@@ -179,7 +179,7 @@ impl PeerConnection {
                     Some(next),
                 ) => way = next,
                 (Err(error @ (PeerError::Tls(_) | PeerError::Login(_))), None) => {
-                    dial::warn_unless_recently_warned(
+                    dial::warn_unreachable(
                         address.0,
                         format_args!(
                             "the TLS handshake or authentication with {}:{} failed: {error}",
@@ -219,9 +219,8 @@ impl PeerConnection {
         if let Some(login) = &security.login {
             let began = Instant::now();
             let lifetime = secure::log_in(&connection, login, limits.connect).await?;
-            connection.session_usable_until = lifetime.and_then(|lifetime| {
-                began.checked_add(lifetime.mul_f64(USABLE_FRACTION_OF_SASL_SESSION_LIFETIME))
-            });
+            connection.session_usable_until = lifetime
+                .and_then(|lifetime| began.checked_add(lifetime.mul_f64(USABLE_SESSION_FRACTION)));
         }
         Ok(connection)
     }
@@ -282,10 +281,8 @@ impl PeerConnection {
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
         within: Duration,
     ) -> Result<Bytes, PeerError> {
-        self.run_and_mark_broken_on_timeout(within, async {
-            self.send_request(encode).await?.await
-        })
-        .await
+        self.run_with_timeout(within, async { self.send_request(encode).await?.await })
+            .await
     }
 
     /// Sends a request, and returns a future for its response. The timeout `within` applies only to sending, not to the wait for the
@@ -298,7 +295,7 @@ impl PeerConnection {
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
         within: Duration,
     ) -> Result<Awaited, PeerError> {
-        self.run_and_mark_broken_on_timeout(within, self.send_request(encode))
+        self.run_with_timeout(within, self.send_request(encode))
             .await
     }
 
@@ -311,7 +308,7 @@ impl PeerConnection {
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
         within: Duration,
     ) -> Result<(), PeerError> {
-        self.run_and_mark_broken_on_timeout(within, async {
+        self.run_with_timeout(within, async {
             let mut writer = self.writer.lock().await;
             let frame = encode(writer.take_correlation_id()).map_err(PeerError::Encode)?;
             self.write_frame(&mut writer, &frame).await
@@ -319,7 +316,8 @@ impl PeerConnection {
         .await
     }
 
-    async fn run_and_mark_broken_on_timeout<T>(
+    /// Runs `work`, and marks the connection as broken if that takes longer than `within`.
+    async fn run_with_timeout<T>(
         &self,
         within: Duration,
         work: impl Future<Output = Result<T, PeerError>>,
@@ -336,8 +334,8 @@ impl PeerConnection {
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
     ) -> Result<Awaited, PeerError> {
         let not_connected = |()| PeerError::Closed(io::ErrorKind::NotConnected.into());
-        let slot = Arc::clone(&self.in_flight_permits).acquire_owned().await;
-        let slot = slot.map_err(|_| not_connected(()))?;
+        let permit = Arc::clone(&self.in_flight_permits).acquire_owned().await;
+        let permit = permit.map_err(|_| not_connected(()))?;
         let (answer, answered) = oneshot::channel();
         // Hold the lock during the write, so that the pending requests are queued in the order in which they are sent.
         let mut writer = self.writer.lock().await;
@@ -346,7 +344,7 @@ impl PeerConnection {
         let pending = PendingRequest {
             correlation_id,
             answer,
-            _slot: slot,
+            _permit: permit,
         };
         let queued = writer.pending.send(pending).await;
         queued.map_err(|_| not_connected(()))?;

@@ -80,8 +80,8 @@ impl Default for DedicatedConnectionPool {
 pub struct PeerPool {
     runtime: Handle,
     security: Arc<ClientSecurity>,
-    slots: Mutex<BTreeMap<(Address, ApiKey), Arc<LazyConnection>>>,
-    exclusive: Mutex<BTreeMap<(Address, ApiKey), Arc<DedicatedConnectionPool>>>,
+    shared_connections: Mutex<BTreeMap<(Address, ApiKey), Arc<LazyConnection>>>,
+    dedicated: Mutex<BTreeMap<(Address, ApiKey), Arc<DedicatedConnectionPool>>>,
 }
 
 impl PeerPool {
@@ -90,35 +90,37 @@ impl PeerPool {
         Self {
             runtime,
             security: Arc::new(security),
-            slots: Mutex::default(),
-            exclusive: Mutex::default(),
+            shared_connections: Mutex::default(),
+            dedicated: Mutex::default(),
         }
     }
 }
 
 impl Peers for PeerPool {
     fn call(&self, address: Address, api: ApiKey, encode: Encode) -> Called {
-        let mut slots = self.slots.lock();
-        let slot = slots.entry((address.clone(), api)).or_default().clone();
+        let mut shared_connections = self.shared_connections.lock();
+        let slot = shared_connections
+            .entry((address.clone(), api))
+            .or_default()
+            .clone();
         let security = self.security.clone();
         // The call runs in its own task, so that a cancelled caller cannot leave half a frame on a shared connection.
-        let calling =
-            connect_if_needed_and_call(slot, address, api, security, encode, CALL_TIMEOUT);
+        let calling = call_peer(slot, address, api, security, encode, CALL_TIMEOUT);
         Box::pin(await_response_from_task(self.runtime.spawn(calling)))
     }
 
     fn call_alone(&self, address: Address, api: ApiKey, encode: Encode) -> Called {
-        let mut all = self.exclusive.lock();
-        let exclusive = all.entry((address.clone(), api)).or_default().clone();
+        let mut all = self.dedicated.lock();
+        let dedicated = all.entry((address.clone(), api)).or_default().clone();
         let security = self.security.clone();
         let runtime = self.runtime.clone();
         Box::pin(async move {
-            let waiting = exclusive.call_permits.clone().acquire_owned();
+            let waiting = dedicated.call_permits.clone().acquire_owned();
             let Ok(place) = tokio::time::timeout(CALL_TIMEOUT, waiting).await else {
                 return Err(format!("it has not answered {ALONE_MAX} earlier calls yet"));
             };
-            let slot = exclusive.idle.lock().pop().unwrap_or_default();
-            let calling = connect_if_needed_and_call(
+            let slot = dedicated.idle.lock().pop().unwrap_or_default();
+            let calling = call_peer(
                 slot.clone(),
                 address,
                 api,
@@ -129,7 +131,7 @@ impl Peers for PeerPool {
             // The connection stays in use until the call completes or times out, even if the caller gives up.
             let task = runtime.spawn(async move {
                 let answer = calling.await;
-                exclusive.idle.lock().push(slot);
+                dedicated.idle.lock().push(slot);
                 drop(place);
                 answer
             });
@@ -156,14 +158,16 @@ fn limits_for_api(api: ApiKey) -> PeerLimits {
     }
 }
 
-async fn connect_if_needed_and_call(
+/// Sends a request over the connection in `slot`. Connects first if that connection is missing or broken.
+async fn call_peer(
     slot: Arc<LazyConnection>,
-    (host, port): Address,
+    address: Address,
     api: ApiKey,
     security: Arc<ClientSecurity>,
     encode: Encode,
     within: Duration,
 ) -> Result<Bytes, PeerError> {
+    let (host, port) = address;
     let limits = limits_for_api(api);
     // Another caller may hold the lock during a slow connection attempt. Limit the wait, so that the queued callers fail together instead
     // of making one slow attempt each.

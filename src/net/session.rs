@@ -5,7 +5,7 @@
 //! - Invariant A2: while a login is required, the only non-SASL request that is served is `ApiVersions`. Any other request closes the
 //!   connection. Between the SASL handshake and the end of the login, `ApiVersions` and a second handshake get `ILLEGAL_SASL_STATE`, and
 //!   also close the connection.
-//! - A failed login closes the connection. Rejected credentials are reported only after a delay.
+//! - A failed login closes the connection. Refused credentials are reported only after a delay.
 //! - As in Kafka, re-authentication can change neither the mechanism nor the principal, and a request after the session has expired closes
 //!   the connection.
 //! - Unlike in Kafka, a request of a deleted user closes the connection too.
@@ -141,14 +141,11 @@ impl Session {
         }
     }
 
-    /// Answers a request frame that belongs to a SASL login, and rejects a frame that the client may not send in the session's current
+    /// Answers a request frame that belongs to a SASL login, and refuses a frame that the client may not send in the session's current
     /// state. Returns `None` for any other frame, which the caller then passes to the service.
     ///
     /// After getting a reply, the caller must wait for it and call [`Session::take_login_result`] before it starts another frame.
-    pub(super) fn reply_if_login_or_forbidden_request(
-        self: &Rc<Self>,
-        frame: &BytesMut,
-    ) -> Option<Reply> {
+    pub(super) fn intercept_request(self: &Rc<Self>, frame: &BytesMut) -> Option<Reply> {
         let key = frame.first_chunk().copied().map_or(-1, i16::from_be_bytes);
         let reply = match self.state.take() {
             LoginState::Exchanging(login, exchange) => {
@@ -158,8 +155,7 @@ impl Session {
                 self.clone().handle_handshake(frame.clone())
             }
             LoginState::Idle if self.needs_login() => {
-                return (key != ApiKey::ApiVersions.code())
-                    .then(|| reject_request_sent_before_login(key));
+                return (key != ApiKey::ApiVersions.code()).then(|| refuse_before_login(key));
             }
             LoginState::Idle => Reply::Close(self.reason_to_close_connection()?),
         };
@@ -196,15 +192,15 @@ impl Session {
 
     fn handle_handshake(self: Rc<Self>, frame: BytesMut) -> Reply {
         Reply::held(async move {
-            let (asked, mut body) = match decode_header(&frame) {
+            let (encoder, mut body) = match decode_header(&frame) {
                 Ok(found) => found,
                 Err(reason) => return Reply::Close(reason),
             };
-            let name = match SaslHandshakeRequest::decode(&mut body, asked.version) {
+            let name = match SaslHandshakeRequest::decode(&mut body, encoder.version) {
                 Ok(request) => request.mechanism,
                 Err(source) => {
                     return Reply::Close(CloseReason::Body {
-                        api: asked.api,
+                        api: encoder.api,
                         source,
                     });
                 }
@@ -215,7 +211,7 @@ impl Session {
                 .mechanisms()
                 .map(|one| one.name().into())
                 .collect();
-            let error_code = match self.begin_login(&name, asked.version == 0) {
+            let error_code = match self.begin_login(&name, encoder.version == 0) {
                 Ok(login) => {
                     self.is_pending.set(true);
                     self.state.replace(LoginState::Exchanging(
@@ -238,7 +234,7 @@ impl Session {
                 error_code,
                 mechanisms,
             };
-            asked.encode_reply(|writer, version| response.encode(writer, version))
+            encoder.encode_reply(|writer, version| response.encode(writer, version))
         })
     }
 
@@ -283,18 +279,18 @@ impl Session {
                 let bare = answer.and_then(|(message, _)| frame::encode_bare(&message).ok());
                 return bare.map_or(Reply::Silent, |segments| Reply::Ready(segments.into()));
             }
-            let (asked, mut body) = match decode_header(&frame) {
-                Ok((asked, _)) if asked.api != ApiKey::SaslAuthenticate => {
-                    return self.reject_request_sent_during_login(asked).await;
+            let (encoder, mut body) = match decode_header(&frame) {
+                Ok((encoder, _)) if encoder.api != ApiKey::SaslAuthenticate => {
+                    return self.refuse_during_login(encoder).await;
                 }
                 Ok(found) => found,
                 Err(reason) => return Reply::Close(reason),
             };
-            let message = match SaslAuthenticateRequest::decode(&mut body, asked.version) {
+            let message = match SaslAuthenticateRequest::decode(&mut body, encoder.version) {
                 Ok(request) => request.auth_bytes,
                 Err(source) => {
                     return Reply::Close(CloseReason::Body {
-                        api: asked.api,
+                        api: encoder.api,
                         source,
                     });
                 }
@@ -313,37 +309,37 @@ impl Session {
                     ..SaslAuthenticateResponse::default()
                 },
             };
-            asked.encode_reply(|writer, version| response.encode(writer, version))
+            encoder.encode_reply(|writer, version| response.encode(writer, version))
         })
     }
 
-    /// Rejects a request other than `SaslAuthenticate` that arrives between the SASL handshake and the end of the login.
-    async fn reject_request_sent_during_login(&self, asked: ResponseEncoder) -> Reply {
+    /// Refuses a request other than `SaslAuthenticate` that arrives between the SASL handshake and the end of the login.
+    async fn refuse_during_login(&self, encoder: ResponseEncoder) -> Reply {
         let error_code = ErrorCode::IllegalSaslState;
-        let served = asked.api.served();
-        let reply = match asked.api {
-            _ if !(served.min..=served.max).contains(&asked.version) => {
-                return reject_request_sent_before_login(asked.api.code());
+        let served = encoder.api.served();
+        let reply = match encoder.api {
+            _ if !(served.min..=served.max).contains(&encoder.version) => {
+                return refuse_before_login(encoder.api.code());
             }
             ApiKey::ApiVersions => {
                 let response = ApiVersionsResponse {
                     error_code,
                     ..ApiVersionsResponse::default()
                 };
-                asked.encode_reply(|writer, version| response.encode(writer, version))
+                encoder.encode_reply(|writer, version| response.encode(writer, version))
             }
             ApiKey::SaslHandshake => {
                 let response = SaslHandshakeResponse {
                     error_code,
                     mechanisms: Vec::new(),
                 };
-                asked.encode_reply(|writer, version| response.encode(writer, version))
+                encoder.encode_reply(|writer, version| response.encode(writer, version))
             }
-            api => return reject_request_sent_before_login(api.code()),
+            api => return refuse_before_login(api.code()),
         };
         self.fail_login_after_delay(Refusal(format!(
             "a request ({}) came in the middle of the login",
-            asked.api
+            encoder.api
         )))
         .await;
         reply
@@ -449,7 +445,7 @@ fn prefix_error_with_sasl_mechanism(mechanism: Mechanism, refusal: &Refusal) -> 
     Refusal(format!("{mechanism}: {refusal}"))
 }
 
-fn reject_request_sent_before_login(key: i16) -> Reply {
+fn refuse_before_login(key: i16) -> Reply {
     let request =
         ApiKey::from_code(key).map_or_else(|| format!("key {key}"), |api| api.to_string());
     Reply::Close(CloseReason::Refused(Refusal(format!(

@@ -38,7 +38,7 @@ impl Stopwatch {
 
     /// Counts the time since the last measurement as time in which the handler ran.
     pub(super) fn record_handler_run_time(&mut self) -> HandlerCallTiming {
-        let time = measure_elapsed_and_restart(&mut self.measured_until);
+        let time = take_lap(&mut self.measured_until);
         self.served.local += time;
         let api_key = self.served.api_key;
         HandlerCallTiming { time, api_key }
@@ -46,7 +46,7 @@ impl Stopwatch {
 
     /// Counts the time since the last measurement as time in which the handler waited.
     pub(super) fn record_handler_wait_time(&mut self) {
-        self.served.remote += measure_elapsed_and_restart(&mut self.measured_until);
+        self.served.remote += take_lap(&mut self.measured_until);
     }
 
     pub(super) fn set_response_bytes(&mut self, response_bytes: u64) {
@@ -55,13 +55,14 @@ impl Stopwatch {
 
     pub(super) fn stop(mut self) -> Served {
         Served {
-            send: measure_elapsed_and_restart(&mut self.measured_until),
+            send: take_lap(&mut self.measured_until),
             ..self.served
         }
     }
 }
 
-fn measure_elapsed_and_restart(measured_until: &mut Instant) -> Duration {
+/// Returns the time since `measured_until`, and advances `measured_until` to now.
+fn take_lap(measured_until: &mut Instant) -> Duration {
     let now = Instant::now();
     now - std::mem::replace(measured_until, now)
 }

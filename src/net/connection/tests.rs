@@ -84,11 +84,11 @@ impl Service for EchoService {
     }
 
     fn start(&self, frame: BytesMut) -> Reply {
-        let script = self.0.clone();
-        script
+        let state = self.0.clone();
+        state
             .started_bytes
             .fetch_add(frame.len(), Ordering::Relaxed);
-        script
+        state
             .started
             .lock()
             .push(frame[..frame.len().min(10)].to_vec());
@@ -100,27 +100,27 @@ impl Service for EchoService {
                 source: DecodeError::LeftOver { at: 9, left: 1 },
             }),
             Some(b'l') => {
-                let size = *script.long_response_bytes.lock();
+                let size = *state.long_response_bytes.lock();
                 Reply::Ready(response(&vec![b'l'; size]))
             }
             Some(b'f') => {
-                let file = script.file.lock().clone();
+                let file = state.file.lock().clone();
                 Reply::Ready(file_response(&file.unwrap()))
             }
-            // Simulates a slow handler that blocks the network thread. It waits until the test unlocks `gate`, and then spins for two
-            // time slices.
+            // Simulates a slow handler that blocks the data core. It waits until the test unlocks `gate`, and then spins for two
+            // turns.
             Some(b'c') => {
-                drop(script.gate.lock());
+                drop(state.gate.lock());
                 let begin = ottla_telemetry::clock::uptime();
-                while ottla_telemetry::clock::uptime() < begin + 2 * TIME_SLICE_DURATION {}
+                while ottla_telemetry::clock::uptime() < begin + 2 * TURN_DURATION {}
                 Reply::Ready(response(&frame))
             }
             Some(b'w') => Reply::waiting(async move {
-                script.finish_waiting.notified().await;
+                state.finish_waiting.notified().await;
                 Reply::Ready(response(&frame))
             }),
             Some(b'h') => Reply::held(async move {
-                script.finish_waiting.notified().await;
+                state.finish_waiting.notified().await;
                 Reply::Ready(response(&frame))
             }),
             _ => Reply::Ready(response(&frame)),
@@ -159,7 +159,7 @@ fn bind(address: SocketAddr) -> Result<Listener, StartError> {
 
 struct TestServer {
     server: Option<Server>,
-    script: Arc<SharedEchoServiceState>,
+    state: Arc<SharedEchoServiceState>,
 }
 
 impl TestServer {
@@ -187,13 +187,13 @@ impl TestServer {
             connection,
             grace: Duration::from_secs(5),
         };
-        let script = Arc::new(SharedEchoServiceState::default());
+        let state = Arc::new(SharedEchoServiceState::default());
         let listener = bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let server =
-            Server::start_guarded(listener, &config, guard, &EchoFactory(script.clone())).unwrap();
+            Server::start_guarded(listener, &config, guard, &EchoFactory(state.clone())).unwrap();
         Self {
             server: Some(server),
-            script,
+            state,
         }
     }
 
@@ -207,7 +207,7 @@ impl TestServer {
 
     fn wait_until(&self, what: &str, is_so: impl Fn(&SharedEchoServiceState) -> bool) {
         for _ in 0..12_000 {
-            if is_so(&self.script) {
+            if is_so(&self.state) {
                 return;
             }
             std::thread::park_timeout(Duration::from_millis(5));
@@ -265,10 +265,10 @@ fn answers_come_in_the_order_of_the_requests() {
     let node = TestServer::start(limits());
     let mut client = node.connect();
     client.write_all(&frames(&["w1", "a2", "a3"])).unwrap();
-    node.wait_until("all three started", |script| {
-        script.started_requests().len() == 3
+    node.wait_until("all three started", |state| {
+        state.started_requests().len() == 3
     });
-    node.script.finish_waiting.notify_one();
+    node.state.finish_waiting.notify_one();
     let answers: Vec<_> = (0..3).map(|_| read_text(&mut client)).collect();
     assert_eq!(answers, ["w1", "a2", "a3"]);
 }
@@ -288,8 +288,8 @@ fn memory_stays_reserved_while_the_service_keeps_an_answered_request() {
         let second = frame(&request);
         scope.spawn(move || writer.write_all(&second).unwrap());
         std::thread::park_timeout(Duration::from_millis(100));
-        assert_eq!(node.script.started_requests().len(), 1, "both are too much");
-        node.script.kept.lock().clear();
+        assert_eq!(node.state.started_requests().len(), 1, "both are too much");
+        node.state.kept.lock().clear();
         assert_eq!(read_frame(&mut client), request);
     });
 }
@@ -299,12 +299,12 @@ fn a_handler_can_block_later_requests_until_its_reply_completes() {
     let node = TestServer::start(limits());
     let mut client = node.connect();
     client.write_all(&frames(&["h1", "a2"])).unwrap();
-    node.wait_until("the first started", |script| {
-        script.started_requests().len() == 1
+    node.wait_until("the first started", |state| {
+        state.started_requests().len() == 1
     });
     std::thread::park_timeout(Duration::from_millis(50));
-    assert_eq!(node.script.started_requests().len(), 1);
-    node.script.finish_waiting.notify_one();
+    assert_eq!(node.state.started_requests().len(), 1);
+    node.state.finish_waiting.notify_one();
     assert_eq!(read_text(&mut client), "h1");
     assert_eq!(read_text(&mut client), "a2");
 }
@@ -329,9 +329,7 @@ fn requests_sent_just_before_a_disconnect_reach_the_handler() {
     let many: Vec<_> = many.iter().map(String::as_str).collect();
     client.write_all(&frames(&many)).unwrap();
     drop(client);
-    node.wait_until("all started", |script| {
-        script.started_requests().len() == 100
-    });
+    node.wait_until("all started", |state| state.started_requests().len() == 100);
 }
 
 #[test]
@@ -340,7 +338,7 @@ fn when_a_handler_closes_the_connection_only_earlier_requests_are_served() {
     let mut client = node.connect();
     client.write_all(&frames(&["a1", "x2", "a3"])).unwrap();
     assert_eq!(read_to_end(&mut client), frame(b"a1"));
-    assert_eq!(node.script.started_requests().len(), 2);
+    assert_eq!(node.state.started_requests().len(), 2);
 }
 
 #[test]
@@ -362,7 +360,7 @@ fn a_truncated_frame_never_reaches_the_handler() {
     client.write_all(&whole[..10]).unwrap();
     client.shutdown(Shutdown::Write).unwrap();
     assert_eq!(read_to_end(&mut client), b"");
-    assert!(node.script.started_requests().is_empty());
+    assert!(node.state.started_requests().is_empty());
 }
 
 #[test]
@@ -430,13 +428,13 @@ fn reading_pauses_while_the_client_does_not_read_its_responses() {
                 .unwrap();
         }
     });
-    node.wait_until("the first started", |script| {
-        !script.started_requests().is_empty()
+    node.wait_until("the first started", |state| {
+        !state.started_requests().is_empty()
     });
     let last = Cell::new(0);
-    node.wait_until("it stopped reading", |script| {
+    node.wait_until("it stopped reading", |state| {
         std::thread::park_timeout(Duration::from_millis(100));
-        let now = script.started_bytes.load(Ordering::Relaxed);
+        let now = state.started_bytes.load(Ordering::Relaxed);
         last.replace(now) == now
     });
     let last = last.get();
@@ -455,15 +453,15 @@ fn reading_pauses_while_the_client_does_not_read_its_responses() {
 #[test]
 fn the_number_of_unread_responses_is_limited() {
     let node = TestServer::start(limits());
-    *node.script.long_response_bytes.lock() = 4 << 20;
+    *node.state.long_response_bytes.lock() = 4 << 20;
     let mut client = node.connect();
     let many = ["l"; 50];
     client.write_all(&frames(&many)).unwrap();
-    node.wait_until("the first started", |script| {
-        !script.started_requests().is_empty()
+    node.wait_until("the first started", |state| {
+        !state.started_requests().is_empty()
     });
     std::thread::park_timeout(Duration::from_millis(300));
-    let started = node.script.started_requests().len();
+    let started = node.state.started_requests().len();
     // The bound is generous, because the kernel's buffers may hold some responses.
     assert!(started < 20, "{started} were started");
     for _ in 0..50 {
@@ -471,29 +469,29 @@ fn the_number_of_unread_responses_is_limited() {
     }
 }
 
-/// Regression: one client had a hundred requests in flight, and the other clients on its network thread waited until all were answered.
+/// Regression: one client had a hundred requests in flight, and the other clients on its data core waited until all were answered.
 #[test]
 fn a_client_with_many_requests_lets_others_have_their_turn() {
     let node = TestServer::start(ConnectionLimits {
         in_flight_count: 100,
         ..limits()
     });
-    let gate = node.script.gate.lock();
+    let gate = node.state.gate.lock();
     let mut busy = node.connect();
-    // Connections alternate between the two network threads, so this extra connection puts `polite` on the same thread as `busy`.
+    // Connections alternate between the two data cores, so this extra connection puts `polite` on the same thread as `busy`.
     let _elsewhere = node.connect();
     let mut polite = node.connect();
     // One round trip ensures that the thread is already serving `polite` when `busy` sends its requests.
     polite.write_all(&frame(b"a")).unwrap();
     assert_eq!(read_text(&mut polite), "a");
     busy.write_all(&frames(&["c"; 100])).unwrap();
-    node.wait_until("the first started", |script| {
-        script.started_requests().len() > 1
+    node.wait_until("the first started", |state| {
+        state.started_requests().len() > 1
     });
     polite.write_all(&frame(b"polite")).unwrap();
     drop(gate);
     assert_eq!(read_text(&mut polite), "polite");
-    let started = node.script.started_requests();
+    let started = node.state.started_requests();
     let before = started.iter().position(|frame| frame == b"polite");
     assert!(before.unwrap() < 50, "{before:?}");
     for _ in 0..100 {
@@ -553,14 +551,14 @@ fn the_total_size_of_unread_responses_is_limited() {
         in_flight_count: 100,
         ..limits()
     });
-    *node.script.long_response_bytes.lock() = 2 << 20;
+    *node.state.long_response_bytes.lock() = 2 << 20;
     let mut client = node.connect();
     client.write_all(&frames(&["l"; 50])).unwrap();
-    node.wait_until("the first started", |script| {
-        !script.started_requests().is_empty()
+    node.wait_until("the first started", |state| {
+        !state.started_requests().is_empty()
     });
     std::thread::park_timeout(Duration::from_millis(200));
-    let started = node.script.started_requests().len();
+    let started = node.state.started_requests().len();
     // The bound is generous, because the kernel's buffers may hold some responses.
     assert!(started < 10, "{started} were started");
     for _ in 0..50 {
@@ -574,13 +572,11 @@ fn requests_in_flight_are_bounded_in_count() {
     let mut client = node.connect();
     let many = ["w"; 10];
     client.write_all(&frames(&many)).unwrap();
-    node.wait_until("four started", |script| {
-        script.started_requests().len() == 4
-    });
+    node.wait_until("four started", |state| state.started_requests().len() == 4);
     std::thread::park_timeout(Duration::from_millis(50));
-    assert_eq!(node.script.started_requests().len(), 4);
+    assert_eq!(node.state.started_requests().len(), 4);
     for _ in 0..10 {
-        node.script.finish_waiting.notify_one();
+        node.state.finish_waiting.notify_one();
         assert_eq!(read_text(&mut client), "w");
     }
 }
@@ -661,11 +657,11 @@ fn a_shutdown_answers_the_requests_in_flight() {
     let mut node = TestServer::start(limits());
     let mut client = node.connect();
     client.write_all(&frame(b"w1")).unwrap();
-    node.wait_until("it started", |script| script.started_requests().len() == 1);
+    node.wait_until("it started", |state| state.started_requests().len() == 1);
     let server = node.server.take().unwrap();
     let stopping = std::thread::spawn(move || server.stop());
     std::thread::park_timeout(Duration::from_millis(30));
-    node.script.finish_waiting.notify_one();
+    node.state.finish_waiting.notify_one();
     assert_eq!(read_to_end(&mut client), frame(b"w1"));
     stopping.join().unwrap();
 }
@@ -701,7 +697,7 @@ fn file_ranges_reach_the_client_unchanged() {
             position,
             len,
         };
-        *node.script.file.lock() = Some(slice);
+        *node.state.file.lock() = Some(slice);
         client.write_all(&frames(&["f", "after"])).unwrap();
         let start = usize::try_from(position).unwrap();
         let end = start + usize::try_from(len).unwrap();
@@ -713,7 +709,7 @@ fn file_ranges_reach_the_client_unchanged() {
     }
 }
 
-/// A network thread caches the last file range that it has read. On an idle thread, that cache must not keep a deleted segment open.
+/// A data core caches the last file range that it has read. On an idle thread, that cache must not keep a deleted segment open.
 #[test]
 fn an_idle_thread_drops_its_cached_file() {
     let dir = tempfile::tempdir().unwrap();
@@ -728,11 +724,11 @@ fn an_idle_thread_drops_its_cached_file() {
         position: 0,
         len: 7,
     };
-    *node.script.file.lock() = Some(slice);
+    *node.state.file.lock() = Some(slice);
     let mut client = node.connect();
     client.write_all(&frame(b"f")).unwrap();
     assert_eq!(read_text(&mut client), "records");
-    *node.script.file.lock() = None;
+    *node.state.file.lock() = None;
     node.wait_until("the file is let go", |_| Arc::strong_count(&file) == 1);
 }
 
@@ -753,7 +749,7 @@ fn a_file_that_is_too_short_closes_the_connection() {
             position: 99_500,
             len,
         };
-        *node.script.file.lock() = Some(slice);
+        *node.state.file.lock() = Some(slice);
         let mut client = node.connect();
         client.write_all(&frame(b"f")).unwrap();
         let received = read_to_end(&mut client);
@@ -767,12 +763,10 @@ fn the_idle_timeout_ends_a_closing_connection_whose_client_never_reads() {
         idle: Duration::from_secs(1),
         ..limits()
     });
-    *node.script.long_response_bytes.lock() = 900_000;
+    *node.state.long_response_bytes.lock() = 900_000;
     let mut client = node.connect();
     client.write_all(&frames(&["l", "x"])).unwrap();
-    node.wait_until("both started", |script| {
-        script.started_requests().len() == 2
-    });
+    node.wait_until("both started", |state| state.started_requests().len() == 2);
     let counts = node.server.as_ref().unwrap().counts();
     node.wait_until("the connection is closed", |_| counts.open() == 0);
 }

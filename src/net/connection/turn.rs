@@ -1,4 +1,4 @@
-//! Measures a connection's time slice (or *turn*): how long the connection runs before it yields to the other connections of its thread.
+//! Measures a connection's *turn*: how long the connection runs before it yields to the other connections of its thread.
 //! The duration is reported to telemetry with `steps::record`.
 
 use std::cell::Cell;
@@ -9,17 +9,17 @@ use ottla_telemetry::steps;
 use ottla_wire::api::ApiKey;
 use tokio::time::Instant;
 
-use super::TIME_SLICE_DURATION;
+use super::TURN_DURATION;
 use crate::stopwatch::HandlerCallTiming;
 
-pub(super) struct TimeSlice {
+pub(super) struct Turn {
     began: Instant,
-    /// The longest single call of a request handler in this time slice. If that call took at least half of the slice, telemetry attributes
-    /// the slice to the request's API.
+    /// The longest single call of a request handler in this turn. If that call took at least half of the turn, telemetry attributes
+    /// the turn to the request's API.
     longest_handler_run: Cell<Option<HandlerCallTiming>>,
 }
 
-impl TimeSlice {
+impl Turn {
     pub(super) fn begin() -> Self {
         Self {
             began: Instant::now(),
@@ -28,7 +28,7 @@ impl TimeSlice {
     }
 
     pub(super) fn is_over(&self) -> bool {
-        self.began.elapsed() >= TIME_SLICE_DURATION
+        self.began.elapsed() >= TURN_DURATION
     }
 
     pub(super) fn update_longest_handler_call(&self, lap: HandlerCallTiming) {
@@ -41,7 +41,8 @@ impl TimeSlice {
         }
     }
 
-    pub(super) fn finish_and_report_duration(self, client_id: Option<&str>) {
+    /// Reports the turn's duration to telemetry.
+    pub(super) fn finish(self, client_id: Option<&str>) {
         let time = self.began.elapsed();
         let cause = fmt::from_fn(|f| {
             let main_part = self

@@ -57,10 +57,8 @@ impl<S: Service> ConnectionLimitingService<S> {
         }
     }
 
-    fn identify_caller_and_apply_connection_limit(
-        &self,
-        first_frame: &[u8],
-    ) -> Result<(), Refusal> {
+    /// Identifies the caller, and applies its connection limit.
+    fn on_first_request(&self, first_frame: &[u8]) -> Result<(), Refusal> {
         let Some(descriptor) = &self.descriptor else {
             return Ok(());
         };
@@ -70,7 +68,7 @@ impl<S: Service> ConnectionLimitingService<S> {
         let caller = CallerKind::classify(principal, &client_id, is_private_call);
         descriptor
             .borrow_mut()
-            .count_against_callers_connection_limit(caller, principal, &client_id)
+            .charge_to_caller(caller, principal, &client_id)
     }
 }
 
@@ -84,7 +82,7 @@ impl<S: Service> Service for ConnectionLimitingService<S> {
 
     fn start_holding(&self, frame: BytesMut, holding: Holding) -> Reply {
         let is_first = !self.has_seen_first_request.replace(true);
-        if is_first && let Err(refusal) = self.identify_caller_and_apply_connection_limit(&frame) {
+        if is_first && let Err(refusal) = self.on_first_request(&frame) {
             return Reply::Close(CloseReason::NoRoom(refusal));
         }
         self.service.start_holding(frame, holding)

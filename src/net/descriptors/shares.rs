@@ -10,8 +10,8 @@ use crate::peers::{BROKER_CLIENT_ID, CONTROLLER_CLIENT_ID, FOLLOWER_CLIENT_ID};
 
 /// The estimated memory of an idle connection, including the kernel's socket.
 pub(super) const IDLE_CONNECTION_BYTES: usize = 8 << 10;
-/// The file descriptors that each network thread needs: three for its Tokio runtime, and one to read the thread's disk I/O counters.
-const DESCRIPTORS_PER_NETWORK_THREAD: usize = 4;
+/// The file descriptors that each data core needs: three for its Tokio runtime, and one to read the thread's disk I/O counters.
+const DESCRIPTORS_PER_DATA_CORE: usize = 4;
 /// The node reserves file descriptors for internal use, such as background threads, partition journals, the Raft log and outgoing
 /// connections. This is the constant part of that reserve.
 const FIXED_DESCRIPTORS_FOR_INTERNAL_USE: usize = 96;
@@ -25,7 +25,7 @@ pub struct Process {
     pub open_files_max: usize,
     /// The memory that the process may use.
     pub memory_bytes: usize,
-    /// The total number of network threads of the client listeners and the quorum listener.
+    /// The total number of data cores of the client listeners and the quorum listener.
     pub cores: usize,
     /// The number of client listeners and quorum listeners.
     pub listeners: usize,
@@ -54,7 +54,7 @@ pub(super) struct DescriptorLimitsByUse {
     pub(super) http: usize,
     /// The descriptors that each listener reserves for connections that have sent no request yet. They are used only when few client
     /// descriptors are free.
-    pub(super) lobby: usize,
+    pub(super) spare: usize,
     /// The descriptors reserved for connections from other nodes.
     pub(super) nodes: usize,
     /// The descriptors reserved for connections from the `ottla` CLI. They are used only when few client descriptors are free.
@@ -70,20 +70,19 @@ impl DescriptorLimitsByUse {
     pub(super) fn for_process(process: Process) -> Self {
         let total = process.open_files_max;
         let http = (total / 16).clamp(16, 256);
-        let lobby = (total / 64).clamp(16, 1024);
+        let spare = (total / 64).clamp(16, 1024);
         let nodes = (total / 32).max(48);
         let tools = (total / 256).clamp(8, 256);
         let own = FIXED_DESCRIPTORS_FOR_INTERNAL_USE + total / 64;
-        let of_listeners = process.http_listeners * http + process.listeners * lobby;
+        let of_listeners = process.http_listeners * http + process.listeners * spare;
         // Limit these reserves to a third of the descriptors, so that a very low `ulimit -n` leaves some for segments and clients.
         let reserved = (own + of_listeners + nodes + tools).min(total / 3);
         Self {
             http,
-            lobby,
+            spare,
             nodes,
             tools,
-            unreserved: total
-                .saturating_sub(reserved + process.cores * DESCRIPTORS_PER_NETWORK_THREAD),
+            unreserved: total.saturating_sub(reserved + process.cores * DESCRIPTORS_PER_DATA_CORE),
             total,
             clients_max: process.memory_bytes / 2 / IDLE_CONNECTION_BYTES,
         }
@@ -203,7 +202,7 @@ mod tests {
             let shares = DescriptorLimitsByUse::for_process(process_with_file_limit(total));
             let reserved = FIXED_DESCRIPTORS_FOR_INTERNAL_USE
                 + shares.http
-                + 2 * shares.lobby
+                + 2 * shares.spare
                 + shares.nodes
                 + shares.tools;
             for open in [0, total / 10, total / 2, total * 2 / 3] {

@@ -24,10 +24,9 @@ fn try_connect(
     principal: &str,
     client_id: &str,
 ) -> Option<DescriptorGuard> {
-    let mut descriptor =
-        entrance.reserve_descriptor_for_new_connection(CLIENT_IP.into(), &Counter::default());
+    let mut descriptor = entrance.reserve_descriptor(CLIENT_IP.into(), &Counter::default());
     let caller = CallerKind::classify(principal, client_id, false);
-    let verdict = descriptor.count_against_callers_connection_limit(caller, principal, client_id);
+    let verdict = descriptor.charge_to_caller(caller, principal, client_id);
     verdict.is_ok().then_some(descriptor)
 }
 
@@ -76,11 +75,9 @@ fn a_flood_of_silent_connections_evicts_none_from_another_address() {
     let mut silent = Vec::new();
     let mut elsewhere = None;
     for number in 0..2000 {
-        silent.push(entrance.reserve_descriptor_for_new_connection(CLIENT_IP.into(), &refused));
+        silent.push(entrance.reserve_descriptor(CLIENT_IP.into(), &refused));
         if number == 1000 {
-            elsewhere = Some(
-                entrance.reserve_descriptor_for_new_connection([10, 0, 0, 2].into(), &refused),
-            );
+            elsewhere = Some(entrance.reserve_descriptor([10, 0, 0, 2].into(), &refused));
         }
         silent.retain_mut(|descriptor| !is_evicted(descriptor));
     }

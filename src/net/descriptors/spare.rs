@@ -1,7 +1,7 @@
-//! The *lobby* is a small reserve of file descriptors for one listener's new connections. When few descriptors are left for clients,
-//! each new connection takes a place in the lobby and holds it until its first request arrives.
+//! The *spare descriptors* are a small reserve of file descriptors for one listener's new connections. When few descriptors are left for clients,
+//! each new connection takes a spare one and holds it until its first request arrives.
 //!
-//! When the lobby is full, a waiting connection is evicted (closed) to make room. [`crate::strangers`] describes how it is chosen.
+//! When the spare descriptors run short, a waiting connection is evicted (closed) to make room. [`crate::strangers`] describes how it is chosen.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use crate::strangers::EvictableConnections;
 
-/// How long the listener waits for a network thread to close an evicted connection. The wait is limited, so that a hanging thread cannot
+/// How long the listener waits for a data core to close an evicted connection. The wait is limited, so that a hanging thread cannot
 /// block the listener.
 const EVICTED_CONNECTION_CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -34,7 +34,7 @@ struct SpareDescriptorUsage {
 /// A guard that counts one connection against the listener's reserve of descriptors until it is dropped.
 #[derive(Debug)]
 pub(super) struct SpareDescriptorPermit {
-    lobby: Arc<SpareDescriptorPool>,
+    pool: Arc<SpareDescriptorPool>,
     address: IpAddr,
     number: u64,
 }
@@ -59,7 +59,7 @@ impl SpareDescriptorPool {
     ) -> (SpareDescriptorPermit, oneshot::Receiver<()>) {
         let mut state = self.state.lock();
         // Start evicting connections when three quarters of the spare descriptors are in use. An evicted connection keeps its descriptor
-        // until its network thread closes it, so without this margin the listener would often have to wait.
+        // until its data core closes it, so without this margin the listener would often have to wait.
         let waiting_max = self.sockets_max - self.sockets_max / 4;
         refused.add(state.waiting.evict_if_full(waiting_max).into());
         let (sender, displaced) = oneshot::channel();
@@ -71,20 +71,20 @@ impl SpareDescriptorPool {
             EVICTED_CONNECTION_CLOSE_TIMEOUT,
             is_over,
         ));
-        let ticket = SpareDescriptorPermit {
-            lobby: self.clone(),
+        let permit = SpareDescriptorPermit {
+            pool: self.clone(),
             address,
             number,
         };
-        (ticket, displaced)
+        (permit, displaced)
     }
 }
 
 impl Drop for SpareDescriptorPermit {
     fn drop(&mut self) {
-        let mut state = self.lobby.state.lock();
+        let mut state = self.pool.state.lock();
         state.waiting.remove(self.address, self.number);
         state.sockets -= 1;
-        self.lobby.socket_released.notify_one();
+        self.pool.socket_released.notify_one();
     }
 }
