@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::authorizer::{Authorizer, Caller, Resource, Verdict};
 use super::{principal, shortened};
-use denials::{Denials, Due};
+use denials::{Denials, LogAction};
 
 /// The resource type under which `DescribeConfigs` tells [`Access::status`]. Kafka has no such number.
 pub const STATUS_RESOURCE: i8 = 111;
@@ -116,7 +116,7 @@ impl Access {
         resource: Resource<'_>,
     ) -> bool {
         self.decide(caller, operation, resource, |verdict, is_enforced| {
-            self.note(caller, (operation, resource), verdict, is_enforced);
+            self.note(caller, operation, resource, verdict, is_enforced);
         })
     }
 
@@ -186,7 +186,8 @@ impl Access {
     fn note(
         &self,
         caller: Caller<'_>,
-        (operation, resource): (Operation, Resource<'_>),
+        operation: Operation,
+        resource: Resource<'_>,
         verdict: Verdict<'_>,
         is_enforced: bool,
     ) {
@@ -197,7 +198,7 @@ impl Access {
             resource: shortened(&resource.to_string()).to_owned(),
         };
         let mut denials = self.denials.lock();
-        let due = denials.note(&denial, clock::mono(), is_enforced);
+        let action = denials.note(&denial, clock::mono(), is_enforced);
         drop(denials);
         let Denial {
             principal,
@@ -205,15 +206,15 @@ impl Access {
             resource,
             ..
         } = denial;
-        match due {
-            Due::Nothing => {}
-            Due::Denial if is_enforced => {
+        match action {
+            LogAction::Nothing => {}
+            LogAction::Denial if is_enforced => {
                 tracing::info!(?principal, %address, %operation, ?resource, "denied: {verdict}");
             }
-            Due::Denial => {
+            LogAction::Denial => {
                 tracing::info!(?principal, %address, %operation, ?resource, "this request will be denied after `ottla cluster upgrade`");
             }
-            Due::Omission => {
+            LogAction::Omission => {
                 tracing::warn!(?principal, %address, %operation, ?resource, "too many different \
                     denials: this one and others of the next minute are not logged");
             }

@@ -44,7 +44,11 @@ impl Authority {
     /// # Errors
     /// The cryptographic library fails.
     pub fn create(cluster: &str) -> Result<(Self, Secret), SetupError> {
-        let name = format!("ottla {} CA {:08x}", cut(cluster), rand::random::<u32>());
+        let name = format!(
+            "ottla {} CA {:08x}",
+            truncate_name(cluster),
+            rand::random::<u32>()
+        );
         let mut parameters = parameters(&name, &[], start() + DAY * AUTHORITY_DAYS)?;
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -152,7 +156,8 @@ impl Authority {
             .ok_or_else(|| not_issued("the authority's key is not known"))?;
         let host = names.first().ok_or_else(|| not_issued("it has no name"))?;
         let end = signer.end.min(start() + DAY * NODE_DAYS);
-        let mut parameters = parameters(&format!("ottla node {}", cut(host)), names, end)?;
+        let mut parameters =
+            parameters(&format!("ottla node {}", truncate_name(host)), names, end)?;
         parameters.is_ca = IsCa::ExplicitNoCa;
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -233,7 +238,7 @@ fn parameters(
     Ok(parameters)
 }
 
-fn cut(name: &str) -> String {
+fn truncate_name(name: &str) -> String {
     name.chars().take(NAME_CHARS_MAX).collect()
 }
 

@@ -25,7 +25,7 @@ use super::token::{Claims, KeySet, TokenError};
 use super::{SetupError, files, http};
 
 /// The least time between two fetches.
-const DISTANCE: Duration = Duration::from_secs(1);
+const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 const FETCH_WITHIN: Duration = Duration::from_secs(10);
 /// How long a login waits for a key.
@@ -128,7 +128,7 @@ impl Issuer {
                     }
                 }
                 Err(error) => {
-                    let effect = effect(&error, self.keys.borrow().len());
+                    let effect = describe_effect(&error, self.keys.borrow().len());
                     tracing::warn!(url, %error, "could not load the keys that sign tokens: {effect}");
                     let message = format!(
                         "the keys that sign tokens cannot be loaded from {url} ({error}): {effect}"
@@ -138,8 +138,12 @@ impl Issuer {
                     pause = RETRY_AFTER;
                 }
             }
-            sleep(DISTANCE).await;
-            let _ = timeout(pause.saturating_sub(DISTANCE), self.wanted.notified()).await;
+            sleep(FETCH_INTERVAL_MIN).await;
+            let _ = timeout(
+                pause.saturating_sub(FETCH_INTERVAL_MIN),
+                self.wanted.notified(),
+            )
+            .await;
         }
     }
 
@@ -164,7 +168,7 @@ impl Issuer {
 }
 
 /// Says what a failed fetch means for logins. Only a failure of TLS gets advice about certificates.
-fn effect(error: &FetchError, loaded_keys: usize) -> String {
+fn describe_effect(error: &FetchError, loaded_keys: usize) -> String {
     let effect = match loaded_keys {
         0 => "no token is accepted until they are loaded",
         _ => "the previously loaded keys stay in use",
@@ -210,7 +214,7 @@ mod tests {
         ];
         for (error, is_advised) in errors {
             for loaded_keys in [0, 1] {
-                let text = effect(&error, loaded_keys);
+                let text = describe_effect(&error, loaded_keys);
                 assert_eq!(text.contains("ssl.truststore"), is_advised, "{text}");
             }
         }

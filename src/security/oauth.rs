@@ -35,7 +35,7 @@ const REFUSALS: [&str; 6] = [
 pub async fn fetch(
     client: &ClientCredentials,
 ) -> Result<(Secret, Duration), Box<dyn Error + Send + Sync>> {
-    let fetched = ask(client).await;
+    let fetched = request_token(client).await;
     if let Err(error) = &fetched {
         tracing::warn!(
             client_id = client.id.as_str(),
@@ -46,7 +46,7 @@ pub async fn fetch(
     fetched
 }
 
-async fn ask(
+async fn request_token(
     client: &ClientCredentials,
 ) -> Result<(Secret, Duration), Box<dyn Error + Send + Sync>> {
     let form = form_urlencoded::Serializer::new(String::new())

@@ -13,11 +13,11 @@ use super::tls::replacement::Conditions;
 use super::tls::{ClientTls, ServerTls};
 
 /// How often the files are compared with what was loaded.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The TLS of one listener.
 #[derive(Debug)]
-pub(super) struct Followed {
+pub(super) struct FollowedListener {
     pub(super) listener: String,
     /// The configuration at the start.
     pub(super) config: TlsConfig,
@@ -26,7 +26,7 @@ pub(super) struct Followed {
     pub(super) client: Option<Arc<ClientTls>>,
 }
 
-impl Followed {
+impl FollowedListener {
     fn problem(&self) -> Option<Problem> {
         let of_client = || self.client.as_ref()?.failure();
         let (name, error) = (&self.listener, self.server.failure().or_else(of_client)?);
@@ -40,7 +40,7 @@ pub(super) struct Renewal {
     node: BrokerId,
     values: StaticConfig,
     metadata: Publisher,
-    pub(super) listeners: Vec<Followed>,
+    pub(super) listeners: Vec<FollowedListener>,
 }
 
 impl Renewal {
@@ -55,9 +55,9 @@ impl Renewal {
 
     pub(super) async fn follow(self: Arc<Self>, mut reporter: Reporter) {
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(FILE_CHECK_INTERVAL).await;
             self.refresh();
-            let problems = self.listeners.iter().filter_map(Followed::problem);
+            let problems = self.listeners.iter().filter_map(FollowedListener::problem);
             reporter.replace(problems.collect(), Vec::new());
         }
     }
@@ -86,7 +86,11 @@ impl Renewal {
             .unwrap_or_default()
     }
 
-    fn wanted(&self, one: &Followed, overrides: &Overrides) -> Result<TlsConfig, SetupError> {
+    fn wanted(
+        &self,
+        one: &FollowedListener,
+        overrides: &Overrides,
+    ) -> Result<TlsConfig, SetupError> {
         let given = |name: &str| {
             let dynamic = overrides.get(name).filter(|_| store_key(name).is_some());
             dynamic

@@ -16,7 +16,7 @@ use super::client::{ClientSecurity, Login};
 use super::jwks::Issuer;
 use super::node_secret::NodeSecret;
 use super::policy::{Admitted, Encryption, Policy};
-use super::renewal::{Followed, Renewal};
+use super::renewal::{FollowedListener, Renewal};
 use super::subject::MappingRules;
 use super::tls::{ClientTls, ServerTls};
 use super::users::Users;
@@ -273,7 +273,7 @@ impl Builder<'_> {
             files::warn_if_public(with_key);
         }
         let tls = ServerTls::server(config)?;
-        self.renewal.listeners.push(Followed {
+        self.renewal.listeners.push(FollowedListener {
             listener: listener.to_owned(),
             config: config.clone(),
             server: tls.clone(),

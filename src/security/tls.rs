@@ -33,7 +33,7 @@ pub use refused::naming_refused_certificate;
 
 /// The bytes of the stores: those of the identity, and that of the trusted certificates.
 #[derive(Clone, PartialEq, Eq)]
-struct Stored {
+struct StoreBytes {
     identity: Vec<Vec<u8>>,
     trust: Option<Vec<u8>>,
 }
@@ -45,7 +45,7 @@ fn read(store: &Store) -> Result<Vec<u8>, SetupError> {
     }
 }
 
-impl Stored {
+impl StoreBytes {
     fn read(config: &TlsConfig) -> Result<Self, SetupError> {
         Ok(Self {
             identity: config.identity.iter().map(read).collect::<Result<_, _>>()?,
@@ -63,12 +63,12 @@ enum Expired {
     Refuse,
 }
 
-type Build<T> = fn(&TlsConfig, &Stored, Option<CertifiedKey>) -> Result<T, SetupError>;
+type Build<T> = fn(&TlsConfig, &StoreBytes, Option<CertifiedKey>) -> Result<T, SetupError>;
 
 /// A configuration of rustls, and where it came from.
 struct Loaded<T> {
     config: TlsConfig,
-    stored: Stored,
+    stored: StoreBytes,
     /// This side's certificates, its own first.
     chain: Vec<CertificateDer<'static>>,
     rustls: Arc<T>,
@@ -78,7 +78,7 @@ impl<T> Loaded<T> {
     fn build(
         build: Build<T>,
         config: TlsConfig,
-        stored: Stored,
+        stored: StoreBytes,
         expired: Expired,
     ) -> Result<Self, SetupError> {
         let has_identity = !config.identity.is_empty();
@@ -112,7 +112,7 @@ pub struct Tls<T> {
     build: Build<T>,
     loaded: ArcSwap<Loaded<T>>,
     /// What the last refresh found, even if it did not work. The stores are `None` if they could not be read.
-    seen: Mutex<(TlsConfig, Option<Stored>)>,
+    seen: Mutex<(TlsConfig, Option<StoreBytes>)>,
     failure: ArcSwapOption<String>,
 }
 
@@ -167,7 +167,7 @@ impl ClientTls {
 
 impl<T> Tls<T> {
     fn load(config: &TlsConfig, build: Build<T>) -> Result<Arc<Self>, SetupError> {
-        let stored = Stored::read(config)?;
+        let stored = StoreBytes::read(config)?;
         let seen = Mutex::new((config.clone(), Some(stored.clone())));
         let loaded = Loaded::build(build, config.clone(), stored, Expired::Warn)?;
         let loaded = ArcSwap::from_pointee(loaded);
@@ -199,7 +199,7 @@ impl<T> Tls<T> {
     pub(super) fn refresh(&self, config: Option<&TlsConfig>, role: &str) {
         let mut seen = self.seen.lock();
         let config = config.unwrap_or(&seen.0).clone();
-        let stored = Stored::read(&config);
+        let stored = StoreBytes::read(&config);
         if config == seen.0 && stored.as_ref().ok() == seen.1.as_ref() {
             return;
         }
@@ -232,7 +232,7 @@ pub(super) fn now() -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_millis(millis))
 }
 
-fn client_trust(config: &TlsConfig, stored: &Stored) -> Result<ClientTrust, SetupError> {
+fn client_trust(config: &TlsConfig, stored: &StoreBytes) -> Result<ClientTrust, SetupError> {
     let is_mandatory = config.client_auth == ClientAuth::Required;
     let trust = ClientTrust::new(trusted(config, stored)?, is_mandatory);
     Ok(trust.allowing_legacy(config.allows_legacy))
@@ -240,7 +240,7 @@ fn client_trust(config: &TlsConfig, stored: &Stored) -> Result<ClientTrust, Setu
 
 fn server(
     config: &TlsConfig,
-    stored: &Stored,
+    stored: &StoreBytes,
     own: Option<CertifiedKey>,
 ) -> Result<ServerConfig, SetupError> {
     let own = own.ok_or_else(|| SetupError::content("ssl.keystore.location", "is not set"))?;
@@ -260,7 +260,7 @@ fn server(
 
 fn client(
     config: &TlsConfig,
-    stored: &Stored,
+    stored: &StoreBytes,
     own: Option<CertifiedKey>,
 ) -> Result<ClientConfig, SetupError> {
     let trust = ServerTrust::new(trusted(config, stored)?, config.verifies_host);
@@ -305,7 +305,7 @@ fn versions(config: &TlsConfig) -> Vec<&'static SupportedProtocolVersion> {
     enabled.map(|(_, version)| version).collect()
 }
 
-fn identity_contents(config: &TlsConfig, stored: &Stored) -> Result<Contents, SetupError> {
+fn identity_contents(config: &TlsConfig, stored: &StoreBytes) -> Result<Contents, SetupError> {
     let purpose = Purpose::Identity {
         store_password: config.identity_password.as_ref(),
         key_password: config.key_password.as_ref(),
@@ -321,7 +321,7 @@ fn identity_contents(config: &TlsConfig, stored: &Stored) -> Result<Contents, Se
 
 fn identity(
     config: &TlsConfig,
-    stored: &Stored,
+    stored: &StoreBytes,
     expired: Expired,
 ) -> Result<CertifiedKey, SetupError> {
     let contents = identity_contents(config, stored)?;
@@ -361,7 +361,7 @@ fn identity(
 /// The certificates of the trust store, or the system's if there is none.
 fn trusted(
     config: &TlsConfig,
-    stored: &Stored,
+    stored: &StoreBytes,
 ) -> Result<Vec<CertificateDer<'static>>, SetupError> {
     let Some((store, bytes)) = config.trust.as_ref().zip(stored.trust.as_ref()) else {
         return Ok(authorities::of_system());

@@ -15,11 +15,11 @@ use super::Denial;
 const DENIALS_MAX: usize = 2_000;
 /// Different denials of one principal that are logged in a minute.
 const SHARE_MAX: usize = 100;
-const LOG_EVERY: Duration = Duration::from_mins(1);
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 /// What the log should say about a denial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Due {
+pub(super) enum LogAction {
     Nothing,
     Denial,
     /// That denials are being left out.
@@ -45,14 +45,19 @@ pub(super) struct Denials {
 
 impl Denials {
     /// Before the ACLs are enforced, no denial is forgotten and there are no shares, because the upgrade's dry run lists them all.
-    pub(super) fn note(&mut self, denial: &Denial, now: MonoMillis, is_enforced: bool) -> Due {
-        let is_recent = |then: MonoMillis| now.since(then) < LOG_EVERY;
+    pub(super) fn note(
+        &mut self,
+        denial: &Denial,
+        now: MonoMillis,
+        is_enforced: bool,
+    ) -> LogAction {
+        let is_recent = |then: MonoMillis| now.since(then) < LOG_INTERVAL;
         if let Some(logged) = self.logged.get_mut(denial) {
             if !is_enforced || is_recent(*logged) {
-                return Due::Nothing;
+                return LogAction::Nothing;
             }
             *logged = now;
-            return Due::Denial;
+            return LogAction::Denial;
         }
         if is_enforced
             && !self.has_room(denial, is_enforced)
@@ -67,7 +72,7 @@ impl Denials {
                 .entry(denial.principal.clone())
                 .or_default()
                 .count += 1;
-            return Due::Denial;
+            return LogAction::Denial;
         }
         self.has_overflowed = true;
         let share = self
@@ -75,10 +80,10 @@ impl Denials {
             .get_mut(&denial.principal)
             .unwrap_or(&mut self.others);
         if share.omission.is_some_and(is_recent) {
-            return Due::Nothing;
+            return LogAction::Nothing;
         }
         share.omission = Some(now);
-        Due::Omission
+        LogAction::Omission
     }
 
     fn has_room(&self, denial: &Denial, is_enforced: bool) -> bool {
@@ -112,7 +117,7 @@ impl Denials {
 mod tests {
     use super::*;
 
-    fn note(denials: &mut Denials, user: usize, topic: usize, seconds: u64) -> Due {
+    fn note(denials: &mut Denials, user: usize, topic: usize, seconds: u64) -> LogAction {
         let denial = Denial {
             principal: format!("User:{user}"),
             address: [127, 0, 0, 1].into(),
@@ -130,11 +135,14 @@ mod tests {
             .map(|topic| note(&mut denials, 0, topic, 0))
             .collect();
         let count = |due| flood.iter().filter(|one| **one == due).count();
-        assert_eq!((count(Due::Denial), count(Due::Omission)), (SHARE_MAX, 1));
-        assert_eq!(note(&mut denials, 1, 0, 1), Due::Denial);
-        assert_eq!(note(&mut denials, 1, 0, 2), Due::Nothing);
-        assert_eq!(note(&mut denials, 1, 0, 61), Due::Denial);
-        assert_eq!(note(&mut denials, 0, 4_999, 61), Due::Denial);
+        assert_eq!(
+            (count(LogAction::Denial), count(LogAction::Omission)),
+            (SHARE_MAX, 1)
+        );
+        assert_eq!(note(&mut denials, 1, 0, 1), LogAction::Denial);
+        assert_eq!(note(&mut denials, 1, 0, 2), LogAction::Nothing);
+        assert_eq!(note(&mut denials, 1, 0, 61), LogAction::Denial);
+        assert_eq!(note(&mut denials, 0, 4_999, 61), LogAction::Denial);
     }
 
     #[test]
@@ -144,8 +152,8 @@ mod tests {
             .map(|user| note(&mut denials, user, 0, 0))
             .collect();
         assert_eq!(denials.remembered().count(), 2 * DENIALS_MAX);
-        assert_eq!(flood[2 * DENIALS_MAX], Due::Omission);
-        assert_eq!(note(&mut denials, 10_000, 0, 60), Due::Denial);
+        assert_eq!(flood[2 * DENIALS_MAX], LogAction::Omission);
+        assert_eq!(note(&mut denials, 10_000, 0, 60), LogAction::Denial);
         assert_eq!(denials.shares.len(), 1);
     }
 }

@@ -29,12 +29,12 @@ fn acl(permission: Permission, operation: Operation, name: &str) -> Acl {
     }
 }
 
-fn with<T>(config: &AuthorizerConfig, acls: &[Acl], ask: impl FnOnce(Authorizer<'_>) -> T) -> T {
+fn with<T>(config: &AuthorizerConfig, acls: &[Acl], check: impl FnOnce(Authorizer<'_>) -> T) -> T {
     let mut image = AclsImage::default();
     for acl in acls {
         image.insert(acl);
     }
-    ask(Authorizer {
+    check(Authorizer {
         config,
         administrator: Some("admin"),
         acls: &image,

@@ -117,18 +117,18 @@ impl<'a> Cursor<'a> {
 
     fn entry(&mut self, has_types: bool) -> Option<Entry<'a>> {
         let tag = self.number(4)?;
-        let alias = self.counted(2)?;
+        let alias = self.length_prefixed(2)?;
         self.take(TIMESTAMP_BYTES)?;
         let (key, count) = match tag {
-            KEY_TAG => (Some(self.counted(4)?), self.number(4)?),
+            KEY_TAG => (Some(self.length_prefixed(4)?), self.number(4)?),
             CERTIFICATE_TAG => (None, 1),
             _ => return None,
         };
         let chain = (0..count).map(|_| {
             if has_types {
-                self.counted(2)?;
+                self.length_prefixed(2)?;
             }
-            self.counted(4)
+            self.length_prefixed(4)
         });
         let chain = chain.collect::<Option<_>>()?;
         Some(Entry { alias, key, chain })
@@ -145,7 +145,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Bytes behind a length of `width` bytes.
-    fn counted(&mut self, width: usize) -> Option<&'a [u8]> {
+    fn length_prefixed(&mut self, width: usize) -> Option<&'a [u8]> {
         let count = self.number(width)?;
         self.take(count)
     }

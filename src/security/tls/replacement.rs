@@ -6,7 +6,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 
-use super::{Expired, Loaded, ServerTls, Stored, client_trust, now, server, trusted};
+use super::{Expired, Loaded, ServerTls, StoreBytes, client_trust, now, server, trusted};
 use crate::SetupError;
 use crate::trust::ServerTrust;
 
@@ -29,7 +29,7 @@ impl ServerTls {
         if old.config == config {
             return Ok(());
         }
-        let stored = Stored::read(&config)?;
+        let stored = StoreBytes::read(&config)?;
         // An expired certificate must not keep the operator from replacing the trust store.
         let expired = if stored.identity == old.stored.identity {
             Expired::Warn

@@ -5,7 +5,7 @@ use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyC
 
 use super::*;
 
-fn made() -> rcgen::CertifiedKey<rcgen::KeyPair> {
+fn certified_key() -> rcgen::CertifiedKey<rcgen::KeyPair> {
     rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap()
 }
 
@@ -31,7 +31,7 @@ fn load(store: &[u8], password: Option<&str>) -> Result<(), String> {
 
 #[test]
 fn pem_loads_however_it_was_saved() {
-    let made = made();
+    let made = certified_key();
     let pem = made.signing_key.serialize_pem() + &made.cert.pem();
     let utf16 = "\u{feff}"
         .encode_utf16()
@@ -60,7 +60,7 @@ fn pem_loads_however_it_was_saved() {
 
 #[test]
 fn pkcs12_needs_its_password() {
-    let made = made();
+    let made = certified_key();
     let key = PrivateKey::from_der(&made.signing_key.serialize_der()).unwrap();
     let chain = PrivateKeyChain::new(
         vec![1],
@@ -80,7 +80,7 @@ fn pkcs12_needs_its_password() {
 
 #[test]
 fn a_store_that_cannot_work_says_what_it_lacks() {
-    let (made, other) = (made(), made());
+    let (made, other) = (certified_key(), certified_key());
     let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
     for (store, said) in [
         (certificate.clone().into_bytes(), "has no private key"),
@@ -113,7 +113,8 @@ fn an_expired_certificate_starts_a_node_and_renews_nothing() {
     let given = |key: &str| (key == "ssl.keystore.location").then(|| "node.pem".to_owned());
     let config = TlsConfig::resolve(&Lookup::new(&given)).unwrap();
     let (identity, trust) = (vec![pem.into_bytes()], None);
-    let error = super::identity(&config, &Stored { identity, trust }, Expired::Refuse).unwrap_err();
+    let error =
+        super::identity(&config, &StoreBytes { identity, trust }, Expired::Refuse).unwrap_err();
     assert!(error.to_string().contains("expired on Jan"), "{error}");
 }
 
@@ -129,7 +130,7 @@ impl jks::common::RandomReader for Salt {
 /// `security/secured-examples` uses stores that keytool has written.
 #[test]
 fn a_jks_store_needs_its_password_and_no_damage_panics() {
-    let made = made();
+    let made = certified_key();
     let certificate = jks::Certificate {
         cert_type: "X.509".to_owned(),
         content: made.cert.der().to_vec(),
