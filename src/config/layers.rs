@@ -70,7 +70,7 @@ pub struct Found {
 
 impl Found {
     /// Whether the value may take effect. An earlier release may have stored a dynamic value that
-    /// is now rejected because it deletes everything. Static values were validated at startup.
+    /// is now refused because it deletes everything. Static values were validated at startup.
     fn is_legal(&self) -> bool {
         let is_stored = matches!(self.source, ConfigSource::Broker | ConfigSource::Cluster);
         let is_refused = || {

@@ -235,7 +235,7 @@ pub(super) fn host_port(address: &str) -> Option<(String, u16)> {
 
 /// Derives listeners from the advertised ones, each bound to all addresses. Kafka's images do the
 /// same when `listeners` is not set.
-pub(super) fn everywhere(advertised: &str) -> String {
+pub(super) fn wildcard_listeners(advertised: &str) -> String {
     let listener = |item: &str| match (item.split_once("://"), item.rsplit_once(':')) {
         (Some((name, _)), Some((_, port))) => format!("{name}://:{port}"),
         // Keep a malformed item, so that the parser of the listeners reports it.

@@ -38,7 +38,7 @@ pub struct LiveConfig {
     pub leader_rate: Option<u64>,
     /// The same limit for the bytes that this broker fetches for its replicas that are not in sync.
     pub follower_rate: Option<u64>,
-    /// The same limit for the bytes that are copied between this broker's log directories.
+    /// The same limit for the bytes that are copied between this broker's data directories.
     pub directory_rate: Option<u64>,
     /// `balance.enable`: the controller moves replicas by itself.
     pub is_balanced: bool,
@@ -154,21 +154,21 @@ fn cleaner(typed: &Typed<'_>) -> Option<CleanerConfig> {
         threads,
         map_bytes: typed.u64(broker_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE),
         map_load_percent: load_factor
-            .and_then(|factor| whole(factor * 100.0))
+            .and_then(|factor| round_to_u64(factor * 100.0))
             .and_then(|percent| u32::try_from(percent).ok())
             .unwrap_or(90)
             .clamp(1, 99),
         io_bytes: typed.usize(broker_keys::LOG_CLEANER_IO_BUFFER_SIZE),
         bytes_per_second: typed
             .fraction(broker_keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND)
-            .and_then(whole),
+            .and_then(round_to_u64),
         backoff: typed.millis(broker_keys::LOG_CLEANER_BACKOFF_MS),
     })
 }
 
 /// Rounds to the nearest integer. Returns `None` if the number is negative or too large to be
 /// meaningful.
-fn whole(number: f64) -> Option<u64> {
+fn round_to_u64(number: f64) -> Option<u64> {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,

@@ -55,7 +55,7 @@ pub struct MembershipConfig {
 
 /// The facts from `listeners` and `advertised.listeners` that determine a node's roles and its
 /// quorum listener.
-pub(super) struct Listening<'a> {
+pub(super) struct ListenerFacts<'a> {
     /// Whether a client listener was set explicitly.
     pub(super) has_clients: bool,
     pub(super) has_quorum: bool,
@@ -68,7 +68,7 @@ impl MembershipConfig {
     pub(super) fn resolve(
         typed: &Typed<'_>,
         id: BrokerId,
-        listening: &Listening<'_>,
+        listener_facts: &ListenerFacts<'_>,
     ) -> Result<(Self, Roles, Vec<Peer>), ConfigError> {
         let text = |key| typed.text(key).unwrap_or_default();
         let servers_in = |key| parse_servers(key, &text(key));
@@ -101,10 +101,10 @@ impl MembershipConfig {
         let needs_id = !join.is_empty() && !has_id;
 
         let is_alone = peers.is_empty() && join.is_empty() && listen.is_none();
-        let is_listed = |peer: &Peer| peer.id.map_or(listening.has_quorum, |it| it == id);
+        let is_listed = |peer: &Peer| peer.id.map_or(listener_facts.has_quorum, |it| it == id);
         let names = typed.items(broker_keys::PROCESS_ROLES);
         let has = |role: &str| names.is_empty() || names.iter().any(|name| name == role);
-        let asked = Roles {
+        let requested = Roles {
             is_broker: has("broker"),
             is_controller: has("controller"),
         };
@@ -113,16 +113,16 @@ impl MembershipConfig {
             .fixed
             .find(broker_keys::PROCESS_ROLES.name)
             .is_some_and(|it| it.origin == Origin::Flag);
-        let has_own_listener = listening.has_quorum || listen.is_some() || !join.is_empty();
-        let roles_overruled = match (asked.is_broker, asked.is_controller) {
+        let has_own_listener = listener_facts.has_quorum || listen.is_some() || !join.is_empty();
+        let roles_overruled = match (requested.is_broker, requested.is_controller) {
             (true, false) if is_alone => Some("it names no controllers: give it --join"),
             (true, false) if peers.iter().any(is_listed) => {
                 Some("it is one of the nodes in --peers: give it --join instead")
             }
-            (false, true) if listening.has_clients => {
+            (false, true) if listener_facts.has_clients => {
                 Some("it has a client listener: remove --listen")
             }
-            (false, true) if is_alone && !listening.has_quorum => {
+            (false, true) if is_alone && !listener_facts.has_quorum => {
                 Some("no broker could reach it: give it --peers or --join")
             }
             (false, true) if !is_flag && !has_own_listener => Some(
@@ -130,18 +130,18 @@ impl MembershipConfig {
             ),
             _ => None,
         };
-        let roles = roles_overruled.map_or(asked, |_| Roles::BOTH);
+        let roles = roles_overruled.map_or(requested, |_| Roles::BOTH);
         if !roles.is_controller {
             join.append(&mut peers);
         }
-        check_peers(&peers, id, listening.has_quorum || listen.is_some())?;
+        check_peers(&peers, id, listener_facts.has_quorum || listen.is_some())?;
         let config = Self {
             join,
             needs_id,
             listen,
             advertised: advertised(
                 &text(broker_keys::CONTROLLER_QUORUM_ADVERTISE),
-                listening.advertised,
+                listener_facts.advertised,
             )?,
             replace_after: typed.millis(broker_keys::CONTROLLER_QUORUM_REPLACE_AFTER_MS),
             roles_overruled,

@@ -11,7 +11,7 @@ use crate::group::{
 };
 use crate::key::{ConfigKey, NOT_ZERO};
 use crate::listener::{conflict, parse_listeners, protocol_of};
-use crate::membership::{Listening, MembershipConfig, Roles};
+use crate::membership::{ListenerFacts, MembershipConfig, Roles};
 use crate::registry::RegistryConfig;
 use crate::security::{ListenerSecurity, Listeners};
 use crate::share::ShareGroupConfig;
@@ -222,7 +222,7 @@ impl NodeConfig {
         let is_given = values
             .find(broker_keys::LISTENERS.name)
             .is_some_and(|it| !it.origin.is_image());
-        let listening = Listening {
+        let listener_facts = ListenerFacts {
             has_clients: is_given && !listeners.is_empty(),
             has_quorum: !quorum.is_empty(),
             advertised: advertised
@@ -230,7 +230,7 @@ impl NodeConfig {
                 .find(|it| controller_names.contains(&it.name)),
         };
         let (membership, roles, peers) =
-            MembershipConfig::resolve(&typed, typed.node_id()?, &listening)?;
+            MembershipConfig::resolve(&typed, typed.node_id()?, &listener_facts)?;
         advertised.retain(|listener| roles.is_broker && !controller_names.contains(&listener.name));
         let inter_broker_listener = if roles.is_broker {
             check_advertised(&listeners, &advertised)?;
@@ -478,14 +478,15 @@ impl NodeConfig {
     /// Records must not travel between brokers with less protection than the operator has asked for.
     fn check_inter_broker_protocol(&self) -> Result<(), ConfigError> {
         let key = broker_keys::SECURITY_INTER_BROKER_PROTOCOL;
-        let asked = self.values.text(key.name).and_then(SecurityProtocol::parse);
-        let asked =
-            asked.filter(|asked| *asked != SecurityProtocol::Plaintext && self.has_other_nodes());
+        let requested = self.values.text(key.name).and_then(SecurityProtocol::parse);
+        let requested = requested.filter(|requested| {
+            *requested != SecurityProtocol::Plaintext && self.has_other_nodes()
+        });
         let name = &self.inter_broker_listener;
         let mut listeners = self.listeners.iter();
-        if listeners
-            .any(|one| one.name == *name && asked.is_some_and(|asked| asked != one.protocol))
-        {
+        if listeners.any(|one| {
+            one.name == *name && requested.is_some_and(|requested| requested != one.protocol)
+        }) {
             let reason = format!(
                 "brokers would connect to the listener {name}, which has another protocol: name the right one in inter.broker.listener.name"
             );

@@ -11,9 +11,12 @@ pub const ENABLE: &str = registry_keys::SCHEMA_REGISTRY_ENABLE.name;
 /// The setting that gives the registry a port of its own.
 pub const LISTENER: &str = registry_keys::SCHEMA_REGISTRY_LISTENER.name;
 
-pub(crate) const BY_TOPIC: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
-pub(crate) const BY_RECORD: &str = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
-pub(crate) const BY_BOTH: &str = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";
+pub(crate) const TOPIC_NAME_STRATEGY: &str =
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy";
+pub(crate) const RECORD_NAME_STRATEGY: &str =
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy";
+pub(crate) const TOPIC_RECORD_NAME_STRATEGY: &str =
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";
 
 /// Whether a topic setting needs the feature level of the registry.
 pub fn is_topic_setting(name: &str) -> bool {
@@ -63,8 +66,8 @@ impl Strategy {
                 .get(validation.key.name)
                 .filter(|it| *it == "true")?;
             Some(match settings.get(strategy.key.name).map(String::as_str) {
-                Some(BY_RECORD) => Self::Record,
-                Some(BY_BOTH) => Self::TopicAndRecord,
+                Some(RECORD_NAME_STRATEGY) => Self::Record,
+                Some(TOPIC_RECORD_NAME_STRATEGY) => Self::TopicAndRecord,
                 _ => Self::Topic,
             })
         })

@@ -92,7 +92,7 @@ impl SaslConfig {
                 continue;
             };
             let settings = settings.under(mechanism.name());
-            classes::check(&settings, classes::OF_MECHANISMS)?;
+            classes::check(&settings, classes::MECHANISM_PLUGINS)?;
             let session =
                 Duration::from_millis(settings.number(security_keys::CONNECTIONS_MAX_REAUTH_MS)?);
             config.mechanisms.push((

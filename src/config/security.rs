@@ -156,7 +156,9 @@ impl SecurityConfig {
             self::listener(
                 values,
                 &settings,
-                (&listener.name, listener.protocol, role),
+                &listener.name,
+                listener.protocol,
+                role,
                 login,
             )
         };
@@ -167,7 +169,7 @@ impl SecurityConfig {
             .collect::<Result<_, _>>()?;
         let login = needs_login.then_some(security_keys::SASL_MECHANISM_CONTROLLER_PROTOCOL);
         let (name, protocol) = listeners.quorum;
-        let mut quorum = listener(values, &settings, (name, protocol, Role::Quorum), login)?;
+        let mut quorum = listener(values, &settings, name, protocol, Role::Quorum, login)?;
         if needs_login
             && !allows_unauthenticated_nodes
             && quorum.sasl.mechanisms.is_empty()
@@ -215,7 +217,7 @@ fn check_names_and_classes(
     let declared =
         Typed(Layers::of_static(values)).text(broker_keys::LISTENER_SECURITY_PROTOCOL_MAP);
     astray::check(values, &names, &declared.unwrap_or_default())?;
-    classes::check(settings, classes::OF_NODES)?;
+    classes::check(settings, classes::NODE_PLUGINS)?;
     classes::check_authorizer(settings)
 }
 
@@ -264,17 +266,19 @@ fn first_users(values: &StaticConfig, listeners: &[ListenerSecurity]) -> Vec<(St
 fn listener(
     values: &StaticConfig,
     settings: &Lookup<'_>,
-    (name, protocol, role): (&str, SecurityProtocol, Role),
+    name: &str,
+    protocol: SecurityProtocol,
+    role: Role,
     login: Option<&ConfigKey>,
 ) -> Result<ListenerSecurity, ConfigError> {
     let settings = settings.of_listener(name);
-    classes::check(&settings, classes::OF_LISTENERS)?;
+    classes::check(&settings, classes::LISTENER_PLUGINS)?;
     let mut security = ListenerSecurity {
         name: name.to_owned(),
         ..ListenerSecurity::default()
     };
     if protocol.has_tls() {
-        classes::check(&settings, classes::OF_TLS)?;
+        classes::check(&settings, classes::TLS_PLUGINS)?;
         values.jvm.check_tls()?;
         let mut tls = TlsConfig::resolve(&settings)?;
         // KIP-684: the setting for all listeners does not apply to those with SASL.

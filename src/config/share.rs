@@ -48,14 +48,14 @@ pub fn divides_partitions(own: Option<&Overrides>, level: u16) -> bool {
 
 /// A number that a group may choose within the broker's bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Bounded {
+struct BoundedSetting {
     key: &'static str,
     default: u32,
     min: u32,
     max: u32,
 }
 
-impl Bounded {
+impl BoundedSetting {
     fn read(
         typed: &Typed<'_>,
         of_group: &GroupKey,
@@ -88,11 +88,11 @@ pub struct ShareGroupConfig {
     pub size_max: usize,
     /// `group.share.max.share.sessions`.
     pub sessions_max: usize,
-    session_timeout: Bounded,
-    heartbeat_interval: Bounded,
-    lock_duration: Bounded,
-    delivery_limit: Bounded,
-    locks_max: Bounded,
+    session_timeout: BoundedSetting,
+    heartbeat_interval: BoundedSetting,
+    lock_duration: BoundedSetting,
+    delivery_limit: BoundedSetting,
+    locks_max: BoundedSetting,
 }
 
 /// The effective settings of one share group.
@@ -123,35 +123,35 @@ impl ShareGroupConfig {
         Self {
             size_max: typed.usize(share_keys::GROUP_SHARE_MAX_SIZE),
             sessions_max: typed.usize(share_keys::GROUP_SHARE_MAX_SHARE_SESSIONS),
-            session_timeout: Bounded::read(
+            session_timeout: BoundedSetting::read(
                 typed,
                 group_keys::SHARE_SESSION_TIMEOUT_MS,
                 share_keys::GROUP_SHARE_SESSION_TIMEOUT_MS,
                 share_keys::GROUP_SHARE_MIN_SESSION_TIMEOUT_MS,
                 share_keys::GROUP_SHARE_MAX_SESSION_TIMEOUT_MS,
             ),
-            heartbeat_interval: Bounded::read(
+            heartbeat_interval: BoundedSetting::read(
                 typed,
                 group_keys::SHARE_HEARTBEAT_INTERVAL_MS,
                 share_keys::GROUP_SHARE_HEARTBEAT_INTERVAL_MS,
                 share_keys::GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS,
                 share_keys::GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS,
             ),
-            lock_duration: Bounded::read(
+            lock_duration: BoundedSetting::read(
                 typed,
                 group_keys::SHARE_RECORD_LOCK_DURATION_MS,
                 share_keys::GROUP_SHARE_RECORD_LOCK_DURATION_MS,
                 share_keys::GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS,
                 share_keys::GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS,
             ),
-            delivery_limit: Bounded::read(
+            delivery_limit: BoundedSetting::read(
                 typed,
                 group_keys::SHARE_DELIVERY_COUNT_LIMIT,
                 share_keys::GROUP_SHARE_DELIVERY_COUNT_LIMIT,
                 share_keys::GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT,
                 share_keys::GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT,
             ),
-            locks_max: Bounded::read(
+            locks_max: BoundedSetting::read(
                 typed,
                 group_keys::SHARE_PARTITION_MAX_RECORD_LOCKS,
                 share_keys::GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS,
@@ -174,7 +174,7 @@ impl ShareGroupConfig {
 
     /// The rules of a group that has these settings of its own.
     pub fn rules(&self, own: Option<&Overrides>) -> ShareRules {
-        let millis = |number: Bounded| Duration::from_millis(number.value(own).into());
+        let millis = |number: BoundedSetting| Duration::from_millis(number.value(own).into());
         let delay = |entry: &GroupKey| {
             let given = own.and_then(|own| own.get(entry.key.name));
             let text = given.map(String::as_str).or(entry.key.default);
@@ -209,7 +209,7 @@ impl ShareGroupConfig {
             self.delivery_limit,
             self.locks_max,
         ] {
-            let Bounded { key, min, max, .. } = number;
+            let BoundedSetting { key, min, max, .. } = number;
             if number
                 .given(own)
                 .is_some_and(|it| !(min..=max).contains(&it))

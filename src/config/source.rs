@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use crate::jaas::JvmOptions;
 use crate::key::{ConfigKey, Effect, Kind, ValueError};
 use crate::{Ineffective, broker_keys, container, file, listener, providers, suggest};
-use tolerated::{is_of_others, is_tolerated};
+use tolerated::{is_foreign_key, is_tolerated};
 
 /// Names after `OTTLA_` that are not configuration keys: they belong to the command line.
-const NOT_KEYS: &[&str] = &[
+const COMMAND_LINE_VARIABLES: &[&str] = &[
     "BIN",
     "BOOTSTRAP",
     "COMMAND_CONFIG",
@@ -348,7 +348,7 @@ impl StaticConfig {
         }
         let origin = advertised.origin.clone();
         let text = if origin == Origin::Env(format!("{KAFKA}ADVERTISED_LISTENERS")) {
-            listener::everywhere(&advertised.text)
+            listener::wildcard_listeners(&advertised.text)
         } else if self.find(LISTENERS).is_none() && !listener::is_local(&advertised.text) {
             // Use Kafka's default. ottla's default is on loopback, so no client could reach the
             // advertised address.
@@ -376,7 +376,7 @@ impl StaticConfig {
             // The value is validated once its placeholders are resolved.
             Some(_) if providers::has_placeholder(value) => value.to_owned(),
             Some(key) => normalise(&key, value, &origin)?,
-            None if is_of_others(name) => value.to_owned(),
+            None if is_foreign_key(name) => value.to_owned(),
             None if is_tolerated(name) && suggest::access_key(name, value).is_none() => {
                 value.to_owned()
             }
@@ -425,13 +425,16 @@ impl StaticConfig {
             key = bitnami::with_listener_names(&key);
         }
         let is_known = broker_keys::find(&key).is_some()
-            || suggest::security_key(&key, value).is_some_and(|_| !is_of_others(&key))
+            || suggest::security_key(&key, value).is_some_and(|_| !is_foreign_key(&key))
             || is_tolerated(&key)
             || suggest::access_key(&key, value).is_some();
         // KAFKA_OPTS, KAFKA_HEAP_OPTS and many more are set by images and mean nothing here.
         let is_kafkas = prefix.starts_with(KAFKA);
-        if !is_known && (is_kafkas || NOT_KEYS.contains(&rest) || is_service_link(rest)) {
-            let suggestion = suggest::broker_key(&key).filter(|_| is_kafkas && !is_of_others(&key));
+        if !is_known
+            && (is_kafkas || COMMAND_LINE_VARIABLES.contains(&rest) || is_service_link(rest))
+        {
+            let suggestion =
+                suggest::broker_key(&key).filter(|_| is_kafkas && !is_foreign_key(&key));
             let name = format!("{prefix}{rest}");
             let is_link = is_service_link(rest) && !rest.starts_with("ADVERTISED_");
             if let Some(meant) = suggestion {

@@ -213,7 +213,7 @@ pub enum TopicConfigError {
          settings cleanup.policy=compact and flush.on.ack=true."
     )]
     RegistryTopic,
-    /// A rejected dead letter would hold up its queue.
+    /// A refused dead letter would hold up its queue.
     #[error(
         "A topic with errors.deadletterqueue.group.enable=true cannot require schema ids, because a \
          rejected dead letter would stop its queue. Require them on the queue's own topic instead."

@@ -10,7 +10,7 @@ use ottla_metadata::{remote, schemas};
 
 use crate::declare::{key, keys};
 use crate::key::{ConfigKey, Kind, Update, Valid};
-use crate::registry::{BY_BOTH, BY_RECORD, BY_TOPIC};
+use crate::registry::{RECORD_NAME_STRATEGY, TOPIC_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY};
 use crate::{broker_keys, remote_keys};
 
 /// The unit of a broker key, relative to the unit of its topic key.
@@ -127,14 +127,14 @@ keys! {
         .doc("Whether the broker rejects a record whose key lacks the id of a schema in the key's subject.")
         .for_topics(&[]);
     pub(crate) CONFLUENT_KEY_SUBJECT_NAME_STRATEGY = key("confluent.key.subject.name.strategy", Kind::String)
-        .default(BY_TOPIC).valid(Valid::OneOf(&[BY_TOPIC, BY_RECORD, BY_BOTH]))
+        .default(TOPIC_NAME_STRATEGY).valid(Valid::OneOf(&[TOPIC_NAME_STRATEGY, RECORD_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY]))
         .doc("How the broker finds the subject of a key when it validates schema ids.")
         .for_topics(&[]);
     pub(crate) CONFLUENT_VALUE_SCHEMA_VALIDATION = key("confluent.value.schema.validation", Kind::Boolean).default("false")
         .doc("Whether the broker rejects a record whose value lacks the id of a schema in the value's subject.")
         .for_topics(&[]);
     pub(crate) CONFLUENT_VALUE_SUBJECT_NAME_STRATEGY = key("confluent.value.subject.name.strategy", Kind::String)
-        .default(BY_TOPIC).valid(Valid::OneOf(&[BY_TOPIC, BY_RECORD, BY_BOTH]))
+        .default(TOPIC_NAME_STRATEGY).valid(Valid::OneOf(&[TOPIC_NAME_STRATEGY, RECORD_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY]))
         .doc("How the broker finds the subject of a value when it validates schema ids.")
         .for_topics(&[]);
     pub DELETE_PROTECTION = key("delete.protection", Kind::Boolean).default("false")

@@ -13,7 +13,7 @@ pub(super) fn parse(name: &str, text: &str) -> Option<i64> {
     let unit = unit.trim();
     let per_unit = if let Some(base) = duration_base_ms(name) {
         let unit_ms = duration_ms(unit)?;
-        // Reject a duration that is not a whole number of the key's unit. Converting `90s` to
+        // Refuse a duration that is not a whole number of the key's unit. Converting `90s` to
         // minutes would silently lose half a minute.
         let total = count.checked_mul(unit_ms)?;
         return (total % base == 0).then_some(total / base);

@@ -8,7 +8,7 @@ use super::{Module, Options};
 pub(super) fn line(text: &str) -> Option<Vec<Module>> {
     let mut rest = Rest(text);
     let mut modules = Vec::new();
-    while !rest.is_empty() {
+    while !rest.ends_after_blanks() {
         modules.push(rest.module()?);
         while rest.take(';') {}
     }
@@ -19,7 +19,7 @@ pub(super) fn line(text: &str) -> Option<Vec<Module>> {
 pub(super) fn sections(text: &str) -> Result<BTreeMap<String, Vec<Module>>, usize> {
     let mut rest = Rest(text);
     let mut sections = BTreeMap::new();
-    while !rest.is_empty() {
+    while !rest.ends_after_blanks() {
         let section = rest.section();
         // A second section of the same name would hide users.
         if section.is_none_or(|(name, modules)| sections.insert(name, modules).is_some()) {
@@ -49,7 +49,7 @@ impl Rest<'_> {
     fn module(&mut self) -> Option<Module> {
         let (class, _flag) = (self.word(&[])?, self.word(&[])?);
         let mut options = Options::new();
-        while !self.is_empty() && !self.0.starts_with(';') {
+        while !self.ends_after_blanks() && !self.0.starts_with(';') {
             let name = self.word(&[])?;
             self.take('=').then_some(())?;
             options.insert(name, self.word(&[])?);
@@ -59,7 +59,7 @@ impl Rest<'_> {
 
     /// Skips whitespace and comments, and returns whether the input has ended. A backslash counts
     /// as whitespace, because it continues a line in the variables of Kafka's images.
-    fn is_empty(&mut self) -> bool {
+    fn ends_after_blanks(&mut self) -> bool {
         loop {
             self.0 = self
                 .0
@@ -77,7 +77,7 @@ impl Rest<'_> {
     }
 
     fn take(&mut self, sign: char) -> bool {
-        !self.is_empty()
+        !self.ends_after_blanks()
             && self
                 .0
                 .strip_prefix(sign)
@@ -93,7 +93,7 @@ impl Rest<'_> {
                 |c: char| c.is_whitespace() || matches!(c, '=' | ';' | '"') || ends.contains(&c);
             let (word, rest) = self.0.split_at(self.0.find(is_end).unwrap_or(self.0.len()));
             self.0 = rest;
-            // Reject typographic quotes, because they would become part of a password.
+            // Refuse typographic quotes, because they would become part of a password.
             let is_word = !word.is_empty() && !word.starts_with(['\u{201c}', '\u{2018}']);
             return is_word.then(|| word.to_owned());
         };

@@ -1,7 +1,7 @@
 //! Checks the settings with which Kafka loads Java classes that control access.
 //!
 //! ottla loads no classes. A node starts only if ottla behaves like the named class. Otherwise it
-//! could admit a client that the class would reject.
+//! could admit a client that the class would refuse.
 
 use super::Lookup;
 use crate::key::{ConfigKey, list_items};
@@ -16,10 +16,10 @@ pub(crate) struct Plugin {
     instead: &'static str,
 }
 
-const KAFKAS_OWN: &[&str] = &["org.apache.kafka."];
-const OWN_LOGIN: &str = "give the nodes a shared secret (--secret-file) or a password";
+const KAFKA_PACKAGES: &[&str] = &["org.apache.kafka."];
+const LOGIN_ADVICE: &str = "give the nodes a shared secret (--secret-file) or a password";
 
-pub(super) const OF_NODES: &[Plugin] = &[
+pub(super) const NODE_PLUGINS: &[Plugin] = &[
     Plugin {
         key: unused_keys::ALTER_CONFIG_POLICY_CLASS_NAME,
         known: &[],
@@ -37,13 +37,13 @@ pub(super) const OF_NODES: &[Plugin] = &[
     },
 ];
 
-pub(super) const OF_LISTENERS: &[Plugin] = &[Plugin {
+pub(super) const LISTENER_PLUGINS: &[Plugin] = &[Plugin {
     key: unused_keys::PRINCIPAL_BUILDER_CLASS,
     known: &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"],
     instead: "name users with ssl.principal.mapping.rules or sasl.oauthbearer.sub.claim.name",
 }];
 
-pub(super) const OF_TLS: &[Plugin] = &[
+pub(super) const TLS_PLUGINS: &[Plugin] = &[
     Plugin {
         key: unused_keys::SECURITY_PROVIDERS,
         known: &[],
@@ -71,21 +71,21 @@ pub(super) const OF_TLS: &[Plugin] = &[
     },
 ];
 
-pub(crate) const OF_MECHANISMS: &[Plugin] = &[
+pub(crate) const MECHANISM_PLUGINS: &[Plugin] = &[
     Plugin {
         key: unused_keys::SASL_CLIENT_CALLBACK_HANDLER_CLASS,
-        known: KAFKAS_OWN,
-        instead: OWN_LOGIN,
+        known: KAFKA_PACKAGES,
+        instead: LOGIN_ADVICE,
     },
     Plugin {
         key: unused_keys::SASL_LOGIN_CALLBACK_HANDLER_CLASS,
-        known: KAFKAS_OWN,
-        instead: OWN_LOGIN,
+        known: KAFKA_PACKAGES,
+        instead: LOGIN_ADVICE,
     },
     Plugin {
         key: unused_keys::SASL_LOGIN_CLASS,
-        known: KAFKAS_OWN,
-        instead: OWN_LOGIN,
+        known: KAFKA_PACKAGES,
+        instead: LOGIN_ADVICE,
     },
     Plugin {
         key: unused_keys::SASL_OAUTHBEARER_JWT_VALIDATOR_CLASS,

@@ -208,7 +208,7 @@ fn a_misspelt_setting_of_a_listener_is_refused_with_the_right_name() {
     }
 }
 
-/// If one of these were ignored, the node would admit clients that the class would reject.
+/// If one of these were ignored, the node would admit clients that the class would refuse.
 #[test]
 fn a_java_class_without_an_equivalent_is_refused_by_name() {
     let base = "listeners=SASL_SSL://:1\nssl.keystore.location=k\nsasl.enabled.mechanisms=PLAIN";
@@ -247,18 +247,21 @@ fn the_quorums_port_does_without_certificates_only_by_choice() {
     let base = format!(
         "{PEERS}\nlistener.security.protocol.map=CONTROLLER:SSL\nssl.keystore.location=k\nssl.truststore.location=t"
     );
-    let asked = |more: &str| {
+    let client_auth = |more: &str| {
         load(&format!("{base}\n{more}"))
             .map(|config| config.security.quorum.tls.unwrap().client_auth)
     };
     let none = "listener.name.controller.ssl.client.auth=none";
-    assert_eq!(asked(""), Ok(ClientAuth::Required));
-    assert!(asked(none).unwrap_err().contains("--secret-file"));
+    assert_eq!(client_auth(""), Ok(ClientAuth::Required));
+    assert!(client_auth(none).unwrap_err().contains("--secret-file"));
     for choice in [
         "cluster.secret.file=s",
         "cluster.allow.unauthenticated.nodes=true",
     ] {
-        assert_eq!(asked(&format!("{none}\n{choice}")), Ok(ClientAuth::None));
+        assert_eq!(
+            client_auth(&format!("{none}\n{choice}")),
+            Ok(ClientAuth::None)
+        );
     }
     let for_clients = load(&format!("{base}\nssl.client.auth=none")).unwrap();
     assert!(

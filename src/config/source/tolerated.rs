@@ -33,7 +33,7 @@ const TOLERATED: &[&str] = &[
 ];
 
 /// Keys of Kafka's clients, and those that the scripts of its images leave in a broker's file.
-const OF_OTHERS: &[&str] = &[
+const FOREIGN_KEYS: &[&str] = &[
     "acks",
     "allow.auto.create.topics",
     "auto.commit.interval.ms",
@@ -98,6 +98,6 @@ pub(super) fn is_tolerated(name: &str) -> bool {
     })
 }
 
-pub(super) fn is_of_others(name: &str) -> bool {
-    OF_OTHERS.contains(&name)
+pub(super) fn is_foreign_key(name: &str) -> bool {
+    FOREIGN_KEYS.contains(&name)
 }
