@@ -11,6 +11,7 @@ use ottla_metadata::MetadataImage;
 use ottla_metadata::remote::RemoteLog;
 use tokio::sync::OnceCell;
 
+use crate::bucket::Destination;
 use crate::manifest::{Manifest, Span, above};
 use crate::mend::found;
 use crate::name::{Directory, Kind, Name};
@@ -109,7 +110,7 @@ async fn search(
             contradicted.get_or_insert(named);
             continue;
         }
-        let start = remains.whole_from(&named).await?;
+        let start = remains.lowest_complete_offset(&named).await?;
         // A manifest with missing objects can force the deletion of local records. That is
         // justified only if it has records that the local log lacks.
         let has_more = named.end > local_end || leader.epoch_at(named.end - 1) != named.last_epoch;
@@ -144,7 +145,7 @@ impl Remains<'_> {
         let mut read = self.bucket.get_listed(name).await;
         if matches!(read, Err(Error::Damaged(_))) {
             // Read again, because skipping a good manifest over a transient fault of the store
-            // could lose the whole tier.
+            // could lose the whole remote log.
             read = self.bucket.get_listed(name).await;
         }
         let bytes = match read {
@@ -229,9 +230,9 @@ impl Remains<'_> {
         log: RemoteLog,
         joint: i64,
     ) -> Result<Option<RemoteLog>> {
-        let (log, place) = (
-            log.starting_at(self.whole_from(&log).await?),
-            (self.directory, survey.generation),
+        let (log, destination) = (
+            log.starting_at(self.lowest_complete_offset(&log).await?),
+            Destination::new(self.directory, survey.generation),
         );
         let mut chunks = self.bucket.all_chunks(self.directory, &log).await?;
         chunks.retain(|it| it.extent.end <= joint);
@@ -242,20 +243,24 @@ impl Remains<'_> {
         else {
             return Ok(None);
         };
-        chunks.extend(self.bucket.upload_all(place, end..joint, leader).await?);
+        chunks.extend(
+            self.bucket
+                .upload_all(destination, end..joint, leader)
+                .await?,
+        );
         let last_epoch = if joint == survey.log.end {
             survey.log.last_epoch
         } else {
             -1
         };
         self.bucket
-            .rewrite(place, &RemoteLog { last_epoch, ..log }, chunks)
+            .rewrite(destination, &RemoteLog { last_epoch, ..log }, chunks)
             .await
             .map(Some)
     }
 
     /// The lowest offset from which the store has all objects of the log.
-    async fn whole_from(&self, log: &RemoteLog) -> Result<i64> {
+    async fn lowest_complete_offset(&self, log: &RemoteLog) -> Result<i64> {
         let manifest = self.bucket.manifest(self.directory, log).await?;
         let mut gap = self.last_gap(above(&manifest.chunks, log.start)).await?;
         let mut pages = above(&manifest.pages, log.start).iter();

@@ -9,6 +9,7 @@ use ottla_metadata::remote::{BackupRef, GENERATION_MARGIN, Origin, RemoteLog, Re
 use ottla_metadata::{MetadataImage, Overrides, PartitionIndex, TRANSACTION_TOPIC, TopicId};
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 
+use crate::bucket::Destination;
 use crate::name::{Directory, Kind, Name};
 use crate::{Bucket, Error, Result, frame, seal};
 
@@ -332,7 +333,7 @@ impl Bucket {
         };
         let object = self
             .put(
-                (Directory::Backups, generation),
+                Destination::new(Directory::Backups, generation),
                 kind,
                 backup.moment_ms,
                 frame::wrap(payload)?,

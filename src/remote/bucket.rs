@@ -10,12 +10,12 @@ use ottla_metadata::remote::ObjectRef;
 use tokio::sync::Semaphore;
 
 use crate::buffers::Buffers;
-use crate::manifest::Remembered;
+use crate::manifest::ManifestCache;
 use crate::name::{Directory, Kind, Name};
 use crate::{Error, Result, Store, frame};
 
 /// The pauses between the attempts of one operation, in milliseconds.
-const PAUSES: [u64; 4] = [20, 100, 400, 1500];
+const RETRY_PAUSES_MILLIS: [u64; 4] = [20, 100, 400, 1500];
 
 /// While the store throttles requests, the last pause is repeated until this many pauses have
 /// passed. Together they take about half a minute.
@@ -42,6 +42,22 @@ impl Default for Limits {
     }
 }
 
+/// The directory into which new objects are uploaded, and the generation in their names.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Destination {
+    pub(crate) directory: Directory,
+    pub(crate) generation: u64,
+}
+
+impl Destination {
+    pub(crate) const fn new(directory: Directory, generation: u64) -> Self {
+        Self {
+            directory,
+            generation,
+        }
+    }
+}
+
 /// The objects of one cluster.
 pub struct Bucket {
     pub(crate) store: Rc<dyn Store>,
@@ -53,15 +69,15 @@ pub struct Bucket {
     /// the permits.
     pub uploads: Semaphore,
     pub checksum_failures: Cell<u64>,
-    pub(crate) remembered: RefCell<Remembered>,
+    pub(crate) manifest_cache: RefCell<ManifestCache>,
     /// The buffers for chunks. Other objects are small, and would tie up large ones.
     buffers: Buffers,
 }
 
 /// Whether the error is a throttling response from S3, Azure or Google.
 pub(crate) fn is_throttling(error: &Error) -> bool {
-    const SIGNS: [&str; 3] = ["SlowDown", "ServerBusy", "Too Many Requests"];
-    matches!(error, Error::Store(reason) if SIGNS.iter().any(|it| reason.contains(it)))
+    const THROTTLING_SIGNS: [&str; 3] = ["SlowDown", "ServerBusy", "Too Many Requests"];
+    matches!(error, Error::Store(reason) if THROTTLING_SIGNS.iter().any(|it| reason.contains(it)))
 }
 
 /// Counts the attempts of one operation.
@@ -71,10 +87,10 @@ pub(crate) struct Attempts(usize);
 impl Attempts {
     /// Waits for the next attempt, or returns the error if that was the last one.
     pub(crate) async fn failed(&mut self, store: &dyn Store, error: Error) -> Result<()> {
-        let further = PAUSES
+        let further = RETRY_PAUSES_MILLIS
             .last()
             .filter(|_| self.0 < THROTTLED_PAUSES && is_throttling(&error));
-        let pause = *PAUSES.get(self.0).or(further).ok_or(error)?;
+        let pause = *RETRY_PAUSES_MILLIS.get(self.0).or(further).ok_or(error)?;
         self.0 += 1;
         store
             .pause(Duration::from_millis(pause + store.nonce() % pause))
@@ -91,7 +107,7 @@ impl Bucket {
             limits,
             uploads: Semaphore::new(0),
             checksum_failures: Cell::new(0),
-            remembered: RefCell::default(),
+            manifest_cache: RefCell::default(),
             buffers: Buffers::default(),
         }
     }
@@ -106,7 +122,7 @@ impl Bucket {
     /// Uploads an object and reads it back. Each attempt has a new name.
     pub(crate) async fn put(
         &self,
-        (directory, generation): (Directory, u64),
+        destination: Destination,
         kind: Kind,
         number: i64,
         bytes: Bytes,
@@ -114,10 +130,10 @@ impl Bucket {
         let mut attempts = Attempts::default();
         loop {
             let name = Name {
-                directory,
+                directory: destination.directory,
                 kind,
                 number,
-                generation,
+                generation: destination.generation,
                 nonce: self.store.nonce(),
             };
             match put_and_compare(&*self.store, &name.to_string(), &bytes).await {

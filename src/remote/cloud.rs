@@ -77,11 +77,11 @@ pub struct Cloud {
     /// client, so that uploads to other buckets are not hashed.
     checksumming: Option<Rc<dyn ObjectStore>>,
     /// Like `once`, for listing a single name in an S3 bucket.
-    finder: Option<Rc<dyn PaginatedListStore>>,
+    name_lister: Option<Rc<dyn PaginatedListStore>>,
     uploads: Rc<Uploads>,
     /// The prefix's directory, if the store is a file system.
     files: Option<PathBuf>,
-    within: Duration,
+    request_timeout: Duration,
     secrets: Rc<Secrets>,
     traffic: Rc<Traffic>,
 }
@@ -152,7 +152,7 @@ impl Cloud {
                 }
             }
         });
-        let _ = tokio::time::timeout(self.within, removal).await;
+        let _ = tokio::time::timeout(self.request_timeout, removal).await;
     }
 
     fn path(&self, name: &str) -> Path {
@@ -170,7 +170,7 @@ impl Cloud {
         retries: u32,
         call: LocalBoxFuture<'_, object_store::Result<T>>,
     ) -> Result<T> {
-        match tokio::time::timeout(self.within.saturating_mul(retries + 1), call).await {
+        match tokio::time::timeout(self.request_timeout.saturating_mul(retries + 1), call).await {
             Ok(Ok(value)) => Ok(value),
             failure => Err(self.failed(verb, name, failure.ok().and_then(Result::err))),
         }
@@ -220,11 +220,12 @@ impl Cloud {
     /// Whether a listing proves that `object` does not exist. The listing uses the object's name as
     /// its prefix, and must be successful and complete.
     async fn is_unlisted(&self, object: &Path) -> bool {
-        let Some(finder) = &self.finder else {
+        let Some(name_lister) = &self.name_lister else {
             return false;
         };
         add(&self.traffic.lists, 1);
-        let listing = finder.list_paginated(Some(object.as_ref()), PaginatedListOptions::default());
+        let listing =
+            name_lister.list_paginated(Some(object.as_ref()), PaginatedListOptions::default());
         listing.await.is_ok_and(|page| {
             page.page_token.is_none() && page.result.objects.iter().all(|it| it.location != *object)
         })
@@ -240,7 +241,7 @@ impl Cloud {
                 .filter(|_| has_checksum)
                 .unwrap_or(&self.once);
             match client.put(&path, bytes.clone().into()).await {
-                // The store has rejected this attempt, so it cannot take effect later, and the name
+                // The store has refused this attempt, so it cannot take effect later, and the name
                 // may be used again.
                 Err(error) if !has_checksum && wants_checksum(&error) => {
                     uploads.need_checksums.set(true);
@@ -301,8 +302,10 @@ impl Store for Cloud {
             .transfer("write to", name, self.upload(name, bytes).boxed_local())
             .await;
         // A quick failure says nothing about the link.
-        if let Some(turn) = turn.filter(|_| result.is_ok() || began.elapsed() >= self.within) {
-            turn.took(began.elapsed(), self.within);
+        if let Some(turn) =
+            turn.filter(|_| result.is_ok() || began.elapsed() >= self.request_timeout)
+        {
+            turn.took(began.elapsed(), self.request_timeout);
         }
         result.inspect(|()| add(&self.traffic.uploaded_bytes, size))
     }

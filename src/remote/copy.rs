@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_metadata::remote::RemoteLog;
 use ottla_storage::time::WallMillis;
 
+use crate::bucket::Destination;
 use crate::mend::found;
 use crate::name::Directory;
 use crate::upload::Source;
@@ -17,8 +18,8 @@ use crate::{Bucket, Result};
 const SPARE_CHUNKS: u64 = 32;
 const SMALL_CHUNK_BYTES: u64 = 64 << 10;
 
-/// After this many small chunks in a row, backups stop adding small chunks to a tier.
-const SMALL_TIER_CHUNKS: usize = 8;
+/// After this many small chunks in a row, backups stop adding small chunks to a remote log.
+const SMALL_REMOTE_CHUNKS_MAX: usize = 8;
 
 /// A copy and the progress of its upload.
 #[derive(Clone, Copy, Debug)]
@@ -69,7 +70,8 @@ impl Progress {
         wanted: &Wanted,
         source: &dyn Source,
     ) -> Result<()> {
-        let refreshed = found(refreshed(bucket, place, self.log, wanted, source).await)?;
+        let destination = Destination::new(place.0, place.1);
+        let refreshed = found(refreshed(bucket, destination, self.log, wanted, source).await)?;
         self.log = refreshed
             .flatten()
             .unwrap_or_else(|| RemoteLog::empty_at(wanted.offsets.start));
@@ -84,12 +86,13 @@ impl Progress {
         wanted: &Wanted,
         source: &dyn Source,
     ) -> Result<bool> {
+        let destination = Destination::new(place.0, place.1);
         if self.log.end < wanted.offsets.end {
             self.log = bucket
-                .extend(place, &self.log, source, wanted.offsets.end)
+                .extend(destination, &self.log, source, wanted.offsets.end)
                 .await?;
         } else if self.log.oldest.end <= self.log.start {
-            self.log = bucket.measured(place.0, self.log).await?;
+            self.log = bucket.measured(destination.directory, self.log).await?;
         }
         let is_complete = self.log.end >= wanted.offsets.end;
         if is_complete {
@@ -102,7 +105,7 @@ impl Progress {
 /// Returns the copy after matching it to the log, or `None` if it must be uploaded from scratch.
 async fn refreshed(
     bucket: &Bucket,
-    place: (Directory, u64),
+    destination: Destination,
     mut log: RemoteLog,
     wanted: &Wanted,
     source: &dyn Source,
@@ -114,7 +117,7 @@ async fn refreshed(
     if bytes == log.bytes && log.end == wanted.offsets.end && log.start < log.oldest.end {
         return Ok(Some(log));
     }
-    let mut chunks = bucket.all_chunks(place.0, &log).await?;
+    let mut chunks = bucket.all_chunks(destination.directory, &log).await?;
     // Sizes can be equal by chance, but a tombstone that the copy would miss always leaves a gap.
     if chunks.len() as u64 > SPARE_CHUNKS + segments as u64 + bytes / SMALL_CHUNK_BYTES
         || (wanted.compaction.is_some() && source.has_gaps(log.end..wanted.offsets.end).await?)
@@ -129,17 +132,17 @@ async fn refreshed(
         if source.has_gaps(trimmed.clone()).await? {
             return Ok(None);
         }
-        let rest = bucket.upload_all(place, trimmed, source).await?;
+        let rest = bucket.upload_all(destination, trimmed, source).await?;
         chunks.splice(..1, rest);
-        log = bucket.rewrite(place, &log, chunks).await?;
+        log = bucket.rewrite(destination, &log, chunks).await?;
     }
-    Ok(Some(bucket.measured(place.0, log).await?).filter(|it| it.bytes == bytes))
+    Ok(Some(bucket.measured(destination.directory, log).await?).filter(|it| it.bytes == bytes))
 }
 
-/// Whether a backup should upload `bytes` of new records to a partition's tier, instead of to its
+/// Whether a backup should upload `bytes` of new records to a partition's remote log, instead of to its
 /// copy.
 ///
-/// The chunks of a tier are never merged, so a partition with little traffic must not get a small
+/// The chunks of a remote log are never merged, so a partition with little traffic must not get a small
 /// chunk from each backup.
 pub async fn is_worth_tiering(
     bucket: &Bucket,
@@ -154,5 +157,5 @@ pub async fn is_worth_tiering(
         .chain(sizes)
         .take_while(|it| *it < 16 * SMALL_CHUNK_BYTES)
         .count()
-        <= SMALL_TIER_CHUNKS)
+        <= SMALL_REMOTE_CHUNKS_MAX)
 }

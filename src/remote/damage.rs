@@ -25,18 +25,18 @@ pub struct Inspection<'a> {
     bucket: &'a Bucket,
     /// The nonces of the objects that a verification has found damaged.
     damaged: &'a BTreeSet<u64>,
-    seen: RefCell<Seen>,
+    cache: RefCell<InspectionCache>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct InspectionCache {
     listings: BTreeMap<Directory, Rc<Sizes>>,
     /// The logs that have all their objects, each as its manifest's nonce and its start offset.
     intact: BTreeSet<(u64, i64)>,
     count: usize,
 }
 
-impl Seen {
+impl InspectionCache {
     fn make_room(&mut self, count: usize) {
         if self.count > REMEMBERED_MAX {
             *self = Self::default();
@@ -50,7 +50,7 @@ impl<'a> Inspection<'a> {
         Self {
             bucket,
             damaged,
-            seen: RefCell::default(),
+            cache: RefCell::default(),
         }
     }
 
@@ -79,7 +79,7 @@ impl<'a> Inspection<'a> {
             return Ok(());
         };
         let key = (manifest.nonce, log.start);
-        if self.seen.borrow().intact.contains(&key) {
+        if self.cache.borrow().intact.contains(&key) {
             return Ok(());
         }
         let sizes = self.listing(directory).await?;
@@ -96,20 +96,20 @@ impl<'a> Inspection<'a> {
         check(&[(Kind::Manifest, manifest)])?;
         check(&self.bucket.pages(directory, log).await?)?;
         check(&self.bucket.references(directory, log).await?)?;
-        let mut seen = self.seen.borrow_mut();
-        seen.make_room(1);
-        seen.intact.insert(key);
+        let mut cache = self.cache.borrow_mut();
+        cache.make_room(1);
+        cache.intact.insert(key);
         Ok(())
     }
 
     async fn listing(&self, directory: Directory) -> Result<Rc<Sizes>> {
-        if let Some(known) = self.seen.borrow().listings.get(&directory) {
+        if let Some(known) = self.cache.borrow().listings.get(&directory) {
             return Ok(known.clone());
         }
         let sizes = Rc::new(self.bucket.sizes(directory).await?);
-        let mut seen = self.seen.borrow_mut();
-        seen.make_room(1 + sizes.len());
-        seen.listings.insert(directory, sizes.clone());
+        let mut cache = self.cache.borrow_mut();
+        cache.make_room(1 + sizes.len());
+        cache.listings.insert(directory, sizes.clone());
         Ok(sizes)
     }
 }

@@ -8,11 +8,12 @@ use std::rc::Rc;
 use ottla_metadata::remote::{Extent, ObjectRef, RemoteLog};
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 
+use crate::bucket::Destination;
 use crate::name::{Directory, Kind, Name};
 use crate::{Bucket, Error, Result, frame};
 
 /// How many spans of recent manifests and pages stay in memory.
-const REMEMBERED_SPANS_MAX: usize = 100_000;
+const CACHED_SPANS_MAX: usize = 100_000;
 
 /// A chunk, or a page of chunks. `object.number` is its first offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -36,14 +37,14 @@ pub(crate) struct Manifest {
 
 /// Recent manifests and pages, by their nonces.
 #[derive(Default)]
-pub(crate) struct Remembered {
+pub(crate) struct ManifestCache {
     by_nonce: HashMap<u64, Rc<Manifest>>,
     spans: usize,
 }
 
-impl Remembered {
+impl ManifestCache {
     fn add(&mut self, object: &ObjectRef, manifest: Manifest) -> Rc<Manifest> {
-        if self.spans > REMEMBERED_SPANS_MAX {
+        if self.spans > CACHED_SPANS_MAX {
             *self = Self::default();
         }
         self.spans += 1 + manifest.pages.len() + manifest.chunks.len();
@@ -115,14 +116,14 @@ impl Bucket {
         kind: Kind,
         object: &ObjectRef,
     ) -> Result<Rc<Manifest>> {
-        if let Some(known) = self.remembered.borrow().by_nonce.get(&object.nonce) {
+        if let Some(known) = self.manifest_cache.borrow().by_nonce.get(&object.nonce) {
             return Ok(known.clone());
         }
         let manifest = Manifest::decode(
             &directory.name(kind, object),
             &self.get(directory, kind, object).await?,
         )?;
-        Ok(self.remembered.borrow_mut().add(object, manifest))
+        Ok(self.manifest_cache.borrow_mut().add(object, manifest))
     }
 
     pub(crate) async fn manifest(
@@ -251,7 +252,7 @@ impl Bucket {
 
     pub(crate) async fn write_page(
         &self,
-        place: (Directory, u64),
+        destination: Destination,
         chunks: Vec<Span>,
     ) -> Result<Span> {
         let start = chunks.first().map_or(0, |it| it.object.number);
@@ -260,17 +261,19 @@ impl Bucket {
             chunks,
             ..Manifest::default()
         };
-        let object = self.put(place, Kind::Page, start, page.encode()?).await?;
+        let object = self
+            .put(destination, Kind::Page, start, page.encode()?)
+            .await?;
         Ok(joined(
             object,
-            &self.remembered.borrow_mut().add(&object, page).chunks,
+            &self.manifest_cache.borrow_mut().add(&object, page).chunks,
         ))
     }
 
     /// Stores a manifest in which `chunks` replace the chunks of `log`. This starts a new lineage.
     pub(crate) async fn rewrite(
         &self,
-        place: (Directory, u64),
+        destination: Destination,
         log: &RemoteLog,
         chunks: Vec<Span>,
     ) -> Result<RemoteLog> {
@@ -281,7 +284,7 @@ impl Bucket {
             chunks,
         };
         self.write_manifest(
-            place,
+            destination,
             &RemoteLog {
                 manifest: None,
                 ..*log
@@ -294,23 +297,25 @@ impl Bucket {
     /// Stores `manifest` as the next manifest of `log`, and returns the updated log.
     pub(crate) async fn write_manifest(
         &self,
-        place: (Directory, u64),
+        destination: Destination,
         log: &RemoteLog,
         mut manifest: Manifest,
     ) -> Result<RemoteLog> {
         // The sweep relies on this: a page is written together with its last chunk, so it ends above every earlier manifest.
         while manifest.chunks.len() >= self.limits.page_chunks {
             let full = manifest.chunks.drain(..self.limits.page_chunks).collect();
-            manifest.pages.push(self.write_page(place, full).await?);
+            manifest
+                .pages
+                .push(self.write_page(destination, full).await?);
         }
         let (end, last_epoch) = (manifest.end(), manifest.last_epoch);
         let object = self
-            .put(place, Kind::Manifest, end, manifest.encode()?)
+            .put(destination, Kind::Manifest, end, manifest.encode()?)
             .await?;
-        self.remembered.borrow_mut().add(&object, manifest);
+        self.manifest_cache.borrow_mut().add(&object, manifest);
         let lineage = log.manifest.map_or(object.nonce, |_| log.lineage);
         self.measured(
-            place.0,
+            destination.directory,
             RemoteLog {
                 end,
                 last_epoch,

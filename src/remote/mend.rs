@@ -6,6 +6,7 @@ use std::ops::Range;
 use futures_util::TryStreamExt;
 use ottla_metadata::remote::{ObjectRef, RemoteLog};
 
+use crate::bucket::Destination;
 use crate::manifest::{Span, above};
 use crate::name::{Directory, Kind, Name};
 use crate::plan::Survey;
@@ -104,13 +105,13 @@ impl Bucket {
     /// Uploads exactly these offsets, however long that takes.
     pub(crate) async fn upload_all(
         &self,
-        place: (Directory, u64),
+        destination: Destination,
         mut offsets: Range<i64>,
         source: &dyn Source,
     ) -> Result<Vec<Span>> {
         let mut chunks = Vec::new();
         while !offsets.is_empty() {
-            chunks.extend(self.upload(place, offsets.clone(), source).await?);
+            chunks.extend(self.upload(destination, offsets.clone(), source).await?);
             offsets.start = chunks.last().ok_or(Error::Outdated)?.extent.end;
         }
         Ok(chunks)
@@ -124,7 +125,7 @@ impl Bucket {
         survey: &Survey,
         source: &dyn Source,
     ) -> Result<Option<RemoteLog>> {
-        let (log, place) = (&survey.log, (directory, survey.generation));
+        let (log, destination) = (&survey.log, Destination::new(directory, survey.generation));
         let mut losses = self
             .losses(directory, log, &survey.lost.keys().copied().collect())
             .await?;
@@ -137,8 +138,10 @@ impl Bucket {
             if !is_local(&(log.start..log.end)) {
                 return Ok(None);
             }
-            let chunks = self.upload_all(place, log.start..log.end, source).await?;
-            return self.rewrite(place, log, chunks).await.map(Some);
+            let chunks = self
+                .upload_all(destination, log.start..log.end, source)
+                .await?;
+            return self.rewrite(destination, log, chunks).await.map(Some);
         };
         losses.retain(|(name, offsets)| name.kind != Kind::Chunk || is_local(offsets));
         if losses.is_empty() {
@@ -146,11 +149,11 @@ impl Bucket {
         }
         for (name, offsets) in losses.into_iter().take(self.limits.step_chunks) {
             if let Some(at) = chunks.iter().position(|it| it.object.nonce == name.nonce) {
-                let new = self.upload_all(place, offsets, source).await?;
+                let new = self.upload_all(destination, offsets, source).await?;
                 chunks.splice(at..=at, new);
             }
         }
-        self.rewrite(place, log, chunks).await.map(Some)
+        self.rewrite(destination, log, chunks).await.map(Some)
     }
 }
 

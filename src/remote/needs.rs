@@ -14,11 +14,11 @@ use crate::{Bucket, Result};
 pub(crate) type Objects = BTreeMap<u64, (Kind, ObjectRef)>;
 
 #[derive(Default)]
-pub(crate) struct Needs(pub(crate) BTreeMap<Directory, Named>);
+pub(crate) struct Needs(pub(crate) BTreeMap<Directory, DirectoryNeeds>);
 
 /// The remote logs in one directory.
 #[derive(Default)]
-pub(crate) struct Named {
+pub(crate) struct DirectoryNeeds {
     pub(crate) manifests: Objects,
     /// A subset of the recorded logs that references all the chunks and pages of the recorded logs.
     chain: Vec<RemoteLog>,
@@ -37,7 +37,7 @@ impl Needs {
         }
     }
 
-    pub(crate) fn add_tiers(&mut self, image: &MetadataImage) {
+    pub(crate) fn add_remote_logs(&mut self, image: &MetadataImage) {
         for ((topic, partition), log) in image.remote().logs() {
             self.0
                 .entry(Directory::Tier(topic, partition))
@@ -47,7 +47,7 @@ impl Needs {
     }
 }
 
-impl Named {
+impl DirectoryNeeds {
     /// Adds a log. A recorded log is dropped from `chain` if its predecessor and its successor
     /// cover all of its offsets in the same lineage. The cost of a sweep therefore hardly depends
     /// on the number of backups.

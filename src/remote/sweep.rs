@@ -16,7 +16,7 @@ use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
 
 use crate::catalog::{self, Entry};
 use crate::name::{Directory, Kind, Name};
-use crate::needs::{Named, Needs, Objects};
+use crate::needs::{DirectoryNeeds, Needs, Objects};
 use crate::{Bucket, Error, Result};
 
 /// S3 deletes this many objects with one request.
@@ -51,7 +51,7 @@ pub struct Swept {
     /// The readable backups that were kept.
     pub backups: Vec<Entry>,
     pub deleted_backups: Vec<i64>,
-    /// The deleted offsets that remain neither in the partition's tier nor in a backup. While
+    /// The deleted offsets that remain neither in the partition's remote log nor in a backup. While
     /// sweeps are held, this has all deleted offsets.
     pub deleted_offsets: BTreeMap<(TopicId, PartitionIndex), Vec<Range<i64>>>,
     /// The objects of [`Order::damaged`] that are still needed.
@@ -105,7 +105,7 @@ pub async fn sweep_by(bucket: &Bucket, image: &MetadataImage, order: &Order) -> 
         swept: Swept::default(),
     };
     sweep.backups().await?;
-    sweep.needs.add_tiers(image);
+    sweep.needs.add_remote_logs(image);
     sweep.records().await?;
     Ok(sweep.swept)
 }
@@ -313,7 +313,7 @@ impl Sweep<'_> {
                 for kept in directories
                     .iter()
                     .filter_map(|it| self.needs.0.get(it))
-                    .flat_map(Named::logs)
+                    .flat_map(DirectoryNeeds::logs)
                     .filter(|_| !is_held)
                 {
                     let parts = ranges.iter().flat_map(|it| {

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use ottla_metadata::remote::{LogChange, RemoteLog};
 
 use crate::adopt::adopt;
+use crate::bucket::Destination;
 use crate::name::Directory;
 use crate::plan::Survey;
 use crate::upload::Source;
@@ -73,6 +74,7 @@ pub async fn trim(leader: &dyn Leader) -> Result<Survey> {
 pub async fn advance(bucket: &Bucket, leader: &dyn Leader, forced_end: i64) -> Result<bool> {
     let survey = trim(leader).await?;
     let (directory, generation) = (leader.directory(), survey.generation);
+    let destination = Destination::new(directory, generation);
     let mut log = survey.log;
     if survey.may_have_forgotten || survey.has_gap() {
         log = adopt(bucket, leader, &survey).await?;
@@ -103,13 +105,9 @@ pub async fn advance(bucket: &Bucket, leader: &dyn Leader, forced_end: i64) -> R
             .map_or(0, |it| it.end.get())
             .max(forced_end);
         let longer = if end > log.end {
-            bucket
-                .extend((directory, generation), &log, leader, end)
-                .await
+            bucket.extend(destination, &log, leader, end).await
         } else if log.inherited_bytes > 0 {
-            bucket
-                .copy_inherited((directory, generation), &log, leader)
-                .await
+            bucket.copy_inherited(destination, &log, leader).await
         } else if log == survey.log {
             return Ok(false);
         } else {
@@ -120,7 +118,7 @@ pub async fn advance(bucket: &Bucket, leader: &dyn Leader, forced_end: i64) -> R
             // something to upload would depend on the old prefix forever.
             Ok(longer) if longer.end > log.end && longer.inherited_bytes > 0 => {
                 log = bucket
-                    .copy_inherited((directory, generation), &longer, leader)
+                    .copy_inherited(destination, &longer, leader)
                     .await
                     .unwrap_or(longer);
             }

@@ -29,8 +29,8 @@ pub(crate) const HIDDEN: &str = "(hidden)";
 struct Transport {
     client: reqwest::Client,
     /// The inactivity timeout of a request.
-    silence: Duration,
-    stretch: silence::Stretch,
+    inactivity_timeout: Duration,
+    stretch: silence::TimeoutStretch,
     allows_http: bool,
     has_proxy: bool,
 }
@@ -38,13 +38,13 @@ struct Transport {
 #[async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let asks = |words: [&str; 2]| {
+        let query_has = |words: [&str; 2]| {
             let query = request.uri().query().unwrap_or_default();
             query.split('&').any(|it| words.contains(&it))
         };
         let (is_batch, is_listing) = (
-            asks(["delete", "comp=batch"]),
-            asks(["list-type=2", "comp=list"]),
+            query_has(["delete", "comp=batch"]),
+            query_has(["list-type=2", "comp=list"]),
         );
         let response = self.follow(request.clone()).await?;
         if response.status().is_success() && !is_batch && !is_listing {
@@ -130,7 +130,7 @@ impl Transport {
                 .any(|it| request.uri().path().ends_with(it));
         let (head, body) = request.into_parts();
         let (size, began) = (body.content_length(), Instant::now());
-        let (body, silent) = silence::sending(body, self.silence, &self.stretch);
+        let (body, silent) = silence::sending(body, self.inactivity_timeout, &self.stretch);
         let request = hyper::Request::from_parts(head, body)
             .try_into()
             .map_err(|error| self.failed(error))?;
@@ -139,7 +139,7 @@ impl Transport {
             response = self.client.execute(request) => response.map_err(|error| self.failed(error))?,
             () = silent => return Err(self.retriable(SILENT.to_owned())),
         };
-        if began.elapsed() < self.silence {
+        if began.elapsed() < self.inactivity_timeout {
             self.stretch.was_fast(size);
         }
         let limit = if is_large && response.status().is_success() {
@@ -148,7 +148,7 @@ impl Transport {
             ANSWER_BYTES_MAX
         };
         Ok(hyper::Response::from(response)
-            .map(|body| silence::receiving(body, limit, self.silence)))
+            .map(|body| silence::receiving(body, limit, self.inactivity_timeout)))
     }
 
     fn failed(&self, error: reqwest::Error) -> HttpError {

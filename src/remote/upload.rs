@@ -10,8 +10,9 @@ use ottla_metadata::remote::{Extent, RemoteLog};
 use ottla_storage::Excerpt;
 use ottla_storage::time::WallMillis;
 
+use crate::bucket::Destination;
 use crate::manifest::{Span, above};
-use crate::name::{Directory, Kind};
+use crate::name::Kind;
 use crate::{Bucket, Error, Result};
 
 /// After this time, a step starts no more chunks, so that the uploaded ones get recorded. Local
@@ -48,23 +49,26 @@ impl Bucket {
     /// yet.
     pub(crate) async fn extend(
         &self,
-        place: (Directory, u64),
+        destination: Destination,
         log: &RemoteLog,
         source: &dyn Source,
         end: i64,
     ) -> Result<RemoteLog> {
-        let mut manifest = self.manifest(place.0, log).await?.starting_at(log.start);
+        let mut manifest = self
+            .manifest(destination.directory, log)
+            .await?
+            .starting_at(log.start);
         manifest
             .chunks
-            .extend(self.upload(place, log.end..end, source).await?);
+            .extend(self.upload(destination, log.end..end, source).await?);
         manifest.last_epoch = source.epoch_at(manifest.end() - 1);
-        self.write_manifest(place, log, manifest).await
+        self.write_manifest(destination, log, manifest).await
     }
 
     /// Uploads the first chunks of these offsets.
     pub(crate) async fn upload(
         &self,
-        place: (Directory, u64),
+        destination: Destination,
         Range { start: first, end }: Range<i64>,
         source: &dyn Source,
     ) -> Result<Vec<Span>> {
@@ -89,7 +93,9 @@ impl Bucket {
                 max_timestamp
             };
             let upload = async move {
-                let object = self.put(place, Kind::Chunk, start, bytes.into()).await?;
+                let object = self
+                    .put(destination, Kind::Chunk, start, bytes.into())
+                    .await?;
                 drop(permit);
                 Ok::<_, Error>(Span {
                     object,
@@ -99,7 +105,7 @@ impl Bucket {
                         newest_ms,
                     },
                     max_timestamp,
-                    generation: place.1,
+                    generation: destination.generation,
                 })
             };
             Ok::<_, Error>(Some((upload, end)))
@@ -123,29 +129,36 @@ impl Bucket {
     /// Copies some of the chunks that lie under the prefix from which the cluster was restored, and returns the log that names the copies.
     pub(crate) async fn copy_inherited(
         &self,
-        place: (Directory, u64),
+        destination: Destination,
         log: &RemoteLog,
         source: &dyn Source,
     ) -> Result<RemoteLog> {
-        let mut manifest = self.manifest(place.0, log).await?.starting_at(log.start);
+        let mut manifest = self
+            .manifest(destination.directory, log)
+            .await?
+            .starting_at(log.start);
         if let Some(page) = manifest
             .pages
             .iter_mut()
             .find(|it| self.is_inherited(it.generation))
         {
-            let mut chunks = above(&self.page(place.0, page).await?.chunks, log.start).to_vec();
-            self.copy_chunks(place, &mut chunks, source).await?;
-            *page = self.write_page(place, chunks).await?;
+            let mut chunks = above(
+                &self.page(destination.directory, page).await?.chunks,
+                log.start,
+            )
+            .to_vec();
+            self.copy_chunks(destination, &mut chunks, source).await?;
+            *page = self.write_page(destination, chunks).await?;
         } else {
-            self.copy_chunks(place, &mut manifest.chunks, source)
+            self.copy_chunks(destination, &mut manifest.chunks, source)
                 .await?;
         }
-        self.write_manifest(place, log, manifest).await
+        self.write_manifest(destination, log, manifest).await
     }
 
     async fn copy_chunks(
         &self,
-        place: (Directory, u64),
+        destination: Destination,
         chunks: &mut [Span],
         source: &dyn Source,
     ) -> Result<()> {
@@ -156,7 +169,7 @@ impl Bucket {
             let _permit = self.uploads.acquire().await;
             source.pace(chunk.extent.bytes).await;
             let bytes = self
-                .get(place.0, Kind::Chunk, &chunk.object)
+                .get(destination.directory, Kind::Chunk, &chunk.object)
                 .await
                 .map_err(|error| {
                     Error::Store(format!(
@@ -166,9 +179,9 @@ impl Bucket {
                     ))
                 })?;
             chunk.object = self
-                .put(place, Kind::Chunk, chunk.object.number, bytes)
+                .put(destination, Kind::Chunk, chunk.object.number, bytes)
                 .await?;
-            chunk.generation = place.1;
+            chunk.generation = destination.generation;
             Ok(())
         });
         // Succeed if any copy succeeded. Otherwise one lost chunk would cause the others to be

@@ -45,7 +45,7 @@ pub async fn verify(
         }
     }
     if only.is_none() {
-        needs.add_tiers(image);
+        needs.add_remote_logs(image);
     }
     let done = after.map(|it| (it.directory, it.nonce));
     for (&directory, named) in needs

@@ -28,7 +28,7 @@ struct Clients {
     once: Rc<dyn ObjectStore>,
     retrying: Rc<dyn ObjectStore>,
     checksumming: Option<Rc<dyn ObjectStore>>,
-    finder: Option<Rc<dyn PaginatedListStore>>,
+    name_lister: Option<Rc<dyn PaginatedListStore>>,
 }
 
 impl Cloud {
@@ -69,7 +69,7 @@ impl Cloud {
             once,
             retrying,
             checksumming,
-            finder,
+            name_lister,
         } = match scheme {
             "s3" => amazon(bucket, config, profile)?,
             "gs" => google(bucket, config)?,
@@ -89,9 +89,9 @@ impl Cloud {
             once,
             retrying,
             checksumming,
-            finder,
+            name_lister,
             uploads: Rc::default(),
-            within: config.request_timeout,
+            request_timeout: config.request_timeout,
             secrets,
             traffic,
         })
@@ -104,7 +104,7 @@ impl Clients {
             once: build(retries(0))?,
             retrying: build(retries(RETRIES))?,
             checksumming: None,
-            finder: None,
+            name_lister: None,
         })
     }
 }
@@ -186,7 +186,7 @@ fn amazon(bucket: &str, config: &RemoteConfig, profile: Option<Profile>) -> Buil
     let client = Rc::new(once.clone().build()?);
     Ok(Clients {
         once: client.clone(),
-        finder: Some(client),
+        name_lister: Some(client),
         retrying: Rc::new(builder.with_retry(retries(RETRIES)).build()?),
         checksumming: Some(Rc::new(
             once.with_checksum_algorithm(Checksum::SHA256).build()?,
@@ -343,7 +343,7 @@ fn with_azure_cli_variables(mut builder: MicrosoftAzureBuilder) -> MicrosoftAzur
     builder
 }
 
-/// Rejects values that are not valid in a URL or a header, because `object_store` would panic on
+/// Refuses values that are not valid in a URL or a header, because `object_store` would panic on
 /// them.
 fn check_texts(
     names: &[Option<String>],

@@ -111,7 +111,7 @@ pub(super) fn reason_of(error: &object_store::Error) -> String {
         .join(": ")
 }
 
-/// Whether the store has rejected an upload for the lack of a checksum, as a bucket with Object Lock does.
+/// Whether the store has refused an upload for the lack of a checksum, as a bucket with Object Lock does.
 pub(super) fn wants_checksum(error: &object_store::Error) -> bool {
     let reason = reason_of(error).to_ascii_lowercase();
     reason.contains("status code: 4") && has_any(&reason, &["content-md5", "checksum"])

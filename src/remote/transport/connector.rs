@@ -13,7 +13,7 @@ use ottla_security::{http, tls};
 use reqwest::{NoProxy, Proxy};
 
 use super::Transport;
-use super::silence::Stretch;
+use super::silence::TimeoutStretch;
 
 type Built<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -35,7 +35,7 @@ const CREDENTIAL_AGENTS: [&str; 4] = [
 
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
-    silence: Duration,
+    inactivity_timeout: Duration,
     allows_legacy: bool,
     /// The path of a file with additional CA certificates.
     bundle: Option<String>,
@@ -65,7 +65,7 @@ fn given(options: &ClientOptions, key: Key) -> Option<String> {
 impl Connector {
     pub(crate) fn new(config: &RemoteConfig, bundle: Option<String>) -> Self {
         Self {
-            silence: config.request_timeout,
+            inactivity_timeout: config.request_timeout,
             allows_legacy: config.allows_legacy_certificates,
             bundle,
             tls: Arc::default(),
@@ -98,15 +98,15 @@ impl Connector {
             time.transpose()
                 .map_err(|_| format!("the option {} needs a time such as 10s", key.as_ref()))
         };
-        let silence = time(Key::ReadTimeout)?.unwrap_or(self.silence);
+        let inactivity_timeout = time(Key::ReadTimeout)?.unwrap_or(self.inactivity_timeout);
         let mut builder = http::builder(self.tls(options)?);
         if let Some(name) = given(options, Key::UserAgent) {
             builder = builder.user_agent(name);
         }
         #[cfg(target_os = "linux")]
         {
-            builder =
-                builder.tcp_user_timeout(ottla_platform::uses_linux_calls().then_some(silence));
+            builder = builder
+                .tcp_user_timeout(ottla_platform::uses_linux_calls().then_some(inactivity_timeout));
         }
         if let Some(time) = time(Key::Timeout)? {
             builder = builder.timeout(time);
@@ -131,8 +131,8 @@ impl Connector {
                 .into_iter()
                 .fold(builder, reqwest::ClientBuilder::proxy)
                 .build()?,
-            silence,
-            stretch: Stretch::default(),
+            inactivity_timeout,
+            stretch: TimeoutStretch::default(),
             allows_http: is_true(given(options, Key::AllowHttp)),
         })
     }

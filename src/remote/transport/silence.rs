@@ -28,9 +28,9 @@ const DOUBLINGS_MAX: u32 = 3;
 /// The number of times that the extension of an upload's timeout is doubled. It grows when an
 /// upload times out, because the link may be slower than assumed.
 #[derive(Debug, Default)]
-pub(super) struct Stretch(AtomicU32);
+pub(super) struct TimeoutStretch(AtomicU32);
 
-impl Stretch {
+impl TimeoutStretch {
     /// Records that a request of this size was answered within the plain timeout. A large request
     /// resets the doubling.
     pub(super) fn was_fast(&self, bytes: usize) {
@@ -41,14 +41,14 @@ impl Stretch {
 }
 
 /// A request body that signals `taken` each time the connection reads a piece of it.
-struct Pieces {
+struct PiecewiseBody {
     body: HttpRequestBody,
     rest: Bytes,
     left: usize,
     taken: Arc<Notify>,
 }
 
-impl Body for Pieces {
+impl Body for PiecewiseBody {
     type Data = Bytes;
     type Error = HttpError;
 
@@ -80,29 +80,29 @@ impl Body for Pieces {
 /// The body to send, and a future that completes when the request has stopped making progress.
 ///
 /// The progress of bytes in the socket's send buffer is not visible here. The timeout is therefore
-/// extended by `silence` times the factor of `stretch` for each MiB that may be buffered, and by
+/// extended by `inactivity_timeout` times the factor of `stretch` for each MiB that may be buffered, and by
 /// twice the time that the earlier bytes took. If the bytes do not move, the kernel closes the
 /// connection earlier (`TCP_USER_TIMEOUT`).
 pub(super) fn sending(
     body: HttpRequestBody,
-    silence: Duration,
-    stretch: &Stretch,
+    inactivity_timeout: Duration,
+    stretch: &TimeoutStretch,
 ) -> (reqwest::Body, impl Future<Output = ()>) {
     let (left, taken) = (body.content_length(), Arc::new(Notify::new()));
     let buffered = u32::try_from(left)
         .unwrap_or(u32::MAX)
         .min(BUFFERED_BYTES_MAX);
     let doublings = stretch.0.load(Ordering::Relaxed);
-    let extended =
-        silence.saturating_add(silence.saturating_mul(buffered << doublings) / (1 << 20));
-    let pieces = Pieces {
+    let extended = inactivity_timeout
+        .saturating_add(inactivity_timeout.saturating_mul(buffered << doublings) / (1 << 20));
+    let pieces = PiecewiseBody {
         body,
         rest: Bytes::new(),
         left,
         taken: taken.clone(),
     };
     let silent = async move {
-        let (began, mut within) = (Instant::now(), silence);
+        let (began, mut within) = (Instant::now(), inactivity_timeout);
         while timeout(within, taken.notified()).await.is_ok() {
             within = extended.saturating_add(2 * began.elapsed());
         }
@@ -115,11 +115,17 @@ pub(super) fn sending(
     (reqwest::Body::wrap(pieces), silent)
 }
 
-/// A body that fails after `limit` bytes, or when nothing has arrived for `silence`.
-pub(super) fn receiving(body: reqwest::Body, limit: usize, silence: Duration) -> HttpResponseBody {
+/// A body that fails after `limit` bytes, or when nothing has arrived for `inactivity_timeout`.
+pub(super) fn receiving(
+    body: reqwest::Body,
+    limit: usize,
+    inactivity_timeout: Duration,
+) -> HttpResponseBody {
     let body = Limited::new(body.map_err(http::HttpError::from), limit);
     let frames = stream::try_unfold(body, move |mut body| async move {
-        let frame = timeout(silence, body.frame()).await.map_err(|_| SILENT)?;
+        let frame = timeout(inactivity_timeout, body.frame())
+            .await
+            .map_err(|_| SILENT)?;
         frame.transpose().map(|frame| frame.map(|it| (it, body)))
     });
     HttpResponseBody::new(StreamBody::new(
