@@ -107,6 +107,7 @@ impl Inquiry {
         image: &MetadataImage,
         key: PartitionKey,
     ) {
+        debug_assert!(image.supports(Feature::Repair));
         let old = self.leaderless.remove(&key);
         let topic = image.topics().by_id(key.0);
         let found = topic.and_then(|topic| Some((topic, topic.partition(key.1)?)));
