@@ -127,6 +127,7 @@ impl DescriptorLimitsByUse {
 /// Whether a connection that has sent no request yet may take one of the `limit` descriptors for clients, of which `free` are unused. The
 /// last eighth is kept for clients that have identified themselves with a request.
 pub(super) fn has_room_for_unidentified_client(limit: usize, free: usize) -> bool {
+    debug_assert!(free <= limit);
     free > limit / 8
 }
 
