@@ -521,23 +521,41 @@ fn a_partial_frame_does_not_reserve_memory_for_its_whole_announced_size() {
     drop(stalled);
 }
 
-/// Seven clients each send the first 700 KiB of a frame, which together exceeds the listener's budget of 4 MiB.
+/// A guard under which no frame times out during a test. Otherwise the server could free memory by closing a stalled connection.
+fn guard_without_stall_timeout() -> Guard {
+    Guard {
+        frame_within: Duration::from_hours(1),
+        ..Guard::default()
+    }
+}
+
+/// Connects, and sends the size prefix of the frame `whole`, for which the server reserves memory. The prefix follows a short request in the
+/// same write, so the response to that request shows that the server has read it.
+fn begin_frame(node: &TestServer, whole: &[u8]) -> Client {
+    let mut client = node.connect();
+    client
+        .set_write_timeout(Some(Duration::from_secs(20)))
+        .unwrap();
+    let mut bytes = frame(b"a1");
+    bytes.extend_from_slice(&whole[..SIZE_PREFIX_BYTES]);
+    client.write_all(&bytes).unwrap();
+    assert_eq!(read_text(&mut client), "a1");
+    client
+}
+
+/// Two frames are each larger than the listener's budget of 4 MiB, and both hold a part of it. Neither can complete unless it may exceed
+/// the budget.
 #[test]
 fn partial_frames_that_fill_the_budget_still_complete() {
-    let node = TestServer::start(ConnectionLimits {
-        in_flight_bytes: 8 << 20,
-        ..limits()
-    });
-    let whole = frame(&patterned_body(0, 1 << 20));
-    let mut clients: Vec<_> = (0..7).map(|_| node.connect()).collect();
-    for client in &mut clients {
-        client.write_all(&whole[..700 << 10]).unwrap();
-    }
+    let node = TestServer::start_with_stall_settings(limits(), 100, guard_without_stall_timeout());
+    let whole = frame(&patterned_body(0, 5 << 20));
+    let body = &whole[SIZE_PREFIX_BYTES..];
+    let clients = [begin_frame(&node, &whole), begin_frame(&node, &whole)];
     std::thread::scope(|scope| {
-        for client in &mut clients {
-            scope.spawn(|| {
-                client.write_all(&whole[700 << 10..]).unwrap();
-                assert!(read_frame(client) == whole[SIZE_PREFIX_BYTES..]);
+        for mut client in clients {
+            scope.spawn(move || {
+                client.write_all(body).unwrap();
+                assert!(read_frame(&mut client) == body);
             });
         }
     });
@@ -619,13 +637,19 @@ fn a_stalled_frame_times_out_while_other_clients_are_served() {
 fn small_frames_are_served_while_a_large_frame_is_incomplete() {
     let guard = Guard {
         small_in_flight_bytes: Some(1 << 20),
-        ..Guard::default()
+        ..guard_without_stall_timeout()
     };
     let node = TestServer::start_with_stall_settings(limits(), 100, guard);
-    let mut large = node.connect();
-    large.write_all(&frame(b"a1")).unwrap();
-    large.write_all(&(8_u32 << 20).to_be_bytes()).unwrap();
-    assert_eq!(read_text(&mut large), "a1");
+    let whole = frame(&patterned_body(0, 8 << 20));
+    let body = &whole[SIZE_PREFIX_BYTES..];
+    let (front, rest) = body.split_at(7 << 20);
+    let mut large = begin_frame(&node, &whole);
+    // The sockets' buffers are small, so the write returns only once the server has read most of `front`. The frame then holds more than
+    // the listener's budget of 4 MiB.
+    socket2::SockRef::from(&large)
+        .set_send_buffer_size(256 << 10)
+        .unwrap();
+    large.write_all(front).unwrap();
     let mut client = node.connect();
     for size in [1, SMALL_BUFFER_BYTES] {
         client
@@ -633,6 +657,9 @@ fn small_frames_are_served_while_a_large_frame_is_incomplete() {
             .unwrap();
         assert!(read_frame(&mut client) == patterned_body(size, size));
     }
+    // The server has not closed `large` to make room.
+    large.write_all(rest).unwrap();
+    assert!(read_frame(&mut large) == body);
 }
 
 #[test]
