@@ -1,12 +1,11 @@
 //! Interprets a leader's answer about one partition for the follower.
 
 use bytes::Bytes;
+use ottla_replica::following::{Answer, LeaderState};
 use ottla_storage::batch::Batches;
 use ottla_storage::{LeaderEpoch, Offset};
-
-use crate::replica::following::{Answer, LeaderState};
-use crate::wire::messages::fetch::PartitionData;
-use crate::wire::records::Records;
+use ottla_wire::messages::fetch::PartitionData;
+use ottla_wire::records::Records;
 
 /// Converts the leader's answer about a partition, which must not have an error code.
 ///
@@ -22,7 +21,8 @@ pub fn said(frame: &Bytes, data: &PartitionData<'_>) -> Answer {
     }
 }
 
-pub(crate) fn records_of<'d>(data: &'d PartitionData<'_>) -> &'d [u8] {
+/// The records of one partition in a fetch response.
+pub fn records_of<'d>(data: &'d PartitionData<'_>) -> &'d [u8] {
     let records = data.records.as_ref().and_then(Records::as_slice);
     records.unwrap_or_default()
 }
@@ -55,7 +55,7 @@ mod tests {
     use ottla_storage::time::WallMillis;
 
     use super::*;
-    use crate::wire::messages::fetch::EpochEndOffset;
+    use ottla_wire::messages::fetch::EpochEndOffset;
 
     /// KAFKA-14704: a former leader must not take the high watermark from the answer that tells it
     /// to truncate. It would show records as committed that it is about to remove.

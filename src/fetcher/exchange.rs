@@ -3,28 +3,28 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use ottla_metadata::{BrokerEpoch, BrokerId};
+use ottla_net::peer::{Awaited, PeerConnection, PeerError, PeerLimits};
 use ottla_replica::grant::Grant;
+use ottla_replica::{Replica, ReplicaKey};
 use ottla_storage::{LeaderEpoch, Offset};
+use ottla_wire::Uuid;
+use ottla_wire::api::ApiKey;
+use ottla_wire::frame;
+use ottla_wire::header::{RequestHeader, decode_response_header};
+use ottla_wire::messages::fetch::{
+    FetchGrant, FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
+};
+use ottla_wire::messages::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+};
+use ottla_wire::reader::{DecodeError, Reader};
 
 use super::Settings;
 use super::session::{Ask, Position, Purpose};
 use super::window::FETCH_COUNT_MAX;
-use crate::metadata::{BrokerEpoch, BrokerId};
-use crate::net::peer::{Awaited, PeerConnection, PeerError, PeerLimits};
-use crate::replica::{Replica, ReplicaKey};
-use crate::wire::Uuid;
-use crate::wire::api::ApiKey;
-use crate::wire::frame;
-use crate::wire::header::{RequestHeader, decode_response_header};
-use crate::wire::messages::fetch::{
-    FetchGrant, FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
-};
-use crate::wire::messages::list_offsets::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
-};
-use crate::wire::reader::{DecodeError, Reader};
 
-const CLIENT_ID: &str = crate::net::peers::FOLLOWER_CLIENT_ID;
+const CLIENT_ID: &str = ottla_net::peers::FOLLOWER_CLIENT_ID;
 const BRIEF_WAIT: Duration = Duration::from_millis(10);
 const LATEST: i64 = -1;
 const EARLIEST_LOCAL: i64 = -4;

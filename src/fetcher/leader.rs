@@ -8,8 +8,17 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId};
+use ottla_net::peer::{Awaited, PeerConnection, PeerError};
+use ottla_replica::ReplicaKey;
+use ottla_replica::following::{Answer, FetchOrder};
 use ottla_storage::pace::Backoff;
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+use ottla_telemetry::problems::{Code, Problem, Reporter};
+use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::fetch::{FetchResponse, PartitionData};
 use tokio::sync::mpsc;
 use tokio::time::Sleep;
 
@@ -20,15 +29,6 @@ use super::partitions::{Limit, Partitions};
 use super::pipeline::{Accepted, Pipeline, Step};
 use super::tiered;
 use super::window::Gauge;
-use crate::clock;
-use crate::metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId};
-use crate::net::peer::{Awaited, PeerConnection, PeerError};
-use crate::replica::ReplicaKey;
-use crate::replica::following::{Answer, FetchOrder};
-use crate::telemetry::problems::{Code, Problem, Reporter};
-use crate::wire::api::ApiKey;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::fetch::{FetchResponse, PartitionData};
 
 /// The first and the longest pause after a leader could not be reached.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));

@@ -8,6 +8,8 @@
 //!   catch-up traffic does not delay producers.
 //! - The fetcher makes no decisions about a log. It fetches from the position in the partition's
 //!   view, and passes the leader's answer to the replica.
+//!
+//! The public items of this crate exist for ottla's own parts and tests.
 
 mod answer;
 mod exchange;
@@ -18,35 +20,32 @@ mod session;
 mod tiered;
 mod window;
 
-pub(crate) use answer::records_of;
-pub use answer::said;
+pub use answer::{records_of, said};
 pub use partitions::{Limit, Partitions};
 pub use pipeline::{Accepted, Pipeline, Step};
-pub(crate) use session::Session;
-pub use session::{Ask, Position, Purpose};
+pub use session::{Ask, Position, Purpose, Session};
 pub use window::Window;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::NodeConfig;
+use ottla_metadata::{BrokerEpoch, BrokerId, Publisher};
+use ottla_replica::ReplicaKey;
+use ottla_replica::following::{self, FetchOrder, FetchOrders};
+use ottla_replica::throttle::Throttle;
 use ottla_runtime::jobs::{Needs, Runner};
 use ottla_runtime::task;
+use ottla_security::ClientSecurity;
+use ottla_telemetry::problems::Problems;
 use tokio::sync::mpsc;
-
-use crate::config::NodeConfig;
-use crate::metadata::{BrokerEpoch, BrokerId, Publisher};
-use crate::replica::ReplicaKey;
-use crate::replica::following::{self, FetchOrder, FetchOrders};
-use crate::security::ClientSecurity;
-use crate::telemetry::problems::Problems;
-use crate::throttle::Throttle;
 
 /// The settings and handles that all fetcher tasks share.
 struct Settings {
     me: BrokerId,
     /// The settings that the node was started with.
-    fixed: crate::config::StaticConfig,
+    fixed: ottla_config::StaticConfig,
     /// The listener over which brokers replicate.
     listener: String,
     security: ClientSecurity,
@@ -87,63 +86,66 @@ impl Fetchers {
         orders: mpsc::UnboundedReceiver<FetchOrder>,
     ) -> std::io::Result<Self> {
         let (shared, problems) = ((broker_epoch, throttle), Problems::default());
-        Self::start_reporting(config, security, metadata, shared, orders, &problems)
-    }
-
-    /// Like [`Fetchers::start`], and reports the leaders that cannot be reached into `problems`.
-    pub(crate) fn start_reporting(
-        config: &NodeConfig,
-        security: ClientSecurity,
-        metadata: Publisher,
-        (broker_epoch, throttle): (
-            Box<dyn Fn() -> Option<BrokerEpoch> + Send + Sync>,
-            Arc<Throttle>,
-        ),
-        orders: mpsc::UnboundedReceiver<FetchOrder>,
-        problems: &Problems,
-    ) -> std::io::Result<Self> {
-        let wire = |number: u32| i32::try_from(number).unwrap_or(i32::MAX);
-        let replica = &config.replica;
-        let largest = u64::from(replica.fetch_response_size_max)
-            + u64::from(config.network.request_size_max)
-            + (1 << 20);
-        let settings = Settings {
-            me: config.node_id,
-            fixed: config.values.clone(),
-            listener: config.inter_broker_listener.clone(),
-            security,
-            metadata,
-            broker_epoch,
-            throttle,
-            problems: problems.clone(),
-            wait_max: replica.fetch_wait_max,
-            request_timeout: replica.request_timeout,
-            bytes_min: wire(replica.fetch_size_min),
-            response_bytes_max: wire(replica.fetch_response_size_max),
-            partition_bytes_max: wire(replica.fetch_size_max),
-            frame_bytes_max: usize::try_from(largest).unwrap_or(usize::MAX),
-        };
-        let settings = Arc::new(settings);
-        let (mut runner, mut others) = (Runner::new(problems), Vec::new());
-        let mut start = |orders, others: Vec<FetchOrders>| {
-            let settings = settings.clone();
-            runner.start("fetcher", Needs::Sockets, async move || {
-                deal(settings, orders, &others).await;
-            })
-        };
-        for _ in 1..replica.fetcher_count {
-            let (queue, orders) = following::queue();
-            others.push(queue);
-            start(orders, Vec::new())?;
-        }
-        start(orders, others)?;
-        Ok(Self(runner))
+        start_reporting(config, security, metadata, shared, orders, &problems)
     }
 
     /// Stops fetching. Records that were already received have been passed to their partitions.
     pub fn stop(self) {
         self.0.stop();
     }
+}
+
+/// Like [`Fetchers::start`], and reports the leaders that cannot be reached into `problems`.
+///
+/// # Errors
+/// Fails if the operating system cannot create a thread or a timer.
+pub fn start_reporting(
+    config: &NodeConfig,
+    security: ClientSecurity,
+    metadata: Publisher,
+    (broker_epoch, throttle): (
+        Box<dyn Fn() -> Option<BrokerEpoch> + Send + Sync>,
+        Arc<Throttle>,
+    ),
+    orders: mpsc::UnboundedReceiver<FetchOrder>,
+    problems: &Problems,
+) -> std::io::Result<Fetchers> {
+    let wire = |number: u32| i32::try_from(number).unwrap_or(i32::MAX);
+    let replica = &config.replica;
+    let largest = u64::from(replica.fetch_response_size_max)
+        + u64::from(config.network.request_size_max)
+        + (1 << 20);
+    let settings = Settings {
+        me: config.node_id,
+        fixed: config.values.clone(),
+        listener: config.inter_broker_listener.clone(),
+        security,
+        metadata,
+        broker_epoch,
+        throttle,
+        problems: problems.clone(),
+        wait_max: replica.fetch_wait_max,
+        request_timeout: replica.request_timeout,
+        bytes_min: wire(replica.fetch_size_min),
+        response_bytes_max: wire(replica.fetch_response_size_max),
+        partition_bytes_max: wire(replica.fetch_size_max),
+        frame_bytes_max: usize::try_from(largest).unwrap_or(usize::MAX),
+    };
+    let settings = Arc::new(settings);
+    let (mut runner, mut others) = (Runner::new(problems), Vec::new());
+    let mut start = |orders, others: Vec<FetchOrders>| {
+        let settings = settings.clone();
+        runner.start("fetcher", Needs::Sockets, async move || {
+            deal(settings, orders, &others).await;
+        })
+    };
+    for _ in 1..replica.fetcher_count {
+        let (queue, orders) = following::queue();
+        others.push(queue);
+        start(orders, Vec::new())?;
+    }
+    start(orders, others)?;
+    Ok(Fetchers(runner))
 }
 
 /// Which of `count` threads fetches a partition. A topic's partitions are assigned round-robin.

@@ -20,20 +20,20 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_metadata::{BrokerId, ImageVersion, MetadataImage};
 use ottla_platform::collect::CollectTree as _;
+use ottla_replica::following::{Answer, FromLeader, LeaderState};
+use ottla_replica::news::News;
+use ottla_replica::throttle::{Side, Throttle};
+use ottla_replica::view::{Subscriber, View};
+use ottla_replica::{OPEN_PAUSE, Replica, ReplicaKey, Watching};
 use ottla_storage::pace::Backoff;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{LeaderEpoch, Offset};
+use ottla_wire::messages::fetch::PartitionData;
 
 use super::answer::{end_after, records_of, state_of};
 use super::session::{Ask, Position, Purpose, Session, epoch_after};
-use crate::metadata::{BrokerId, ImageVersion, MetadataImage};
-use crate::replica::following::{Answer, FromLeader, LeaderState};
-use crate::replica::news::News;
-use crate::replica::view::{Subscriber, View};
-use crate::replica::{OPEN_PAUSE, Replica, ReplicaKey, Watching};
-use crate::throttle::{Side, Throttle};
-use crate::wire::messages::fetch::PartitionData;
 
 /// The pauses of a partition that cannot be fetched. The first is short, because a leader may be a moment behind the metadata.
 /// The longest is the default of `replica.fetch.backoff.ms`.

@@ -8,9 +8,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_replica::ReplicaKey;
 use ottla_storage::{LeaderEpoch, Offset};
-
-use crate::replica::ReplicaKey;
 
 /// The position from which a follower fetches a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +67,7 @@ impl Ask {
 
 /// The state of a session.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Session {
+pub struct Session {
     /// The session id, or 0 if there is no session.
     id: i32,
     /// The session epoch of the next fetch. 0 requests a new session.
@@ -86,14 +85,14 @@ pub(crate) struct Session {
 impl Session {
     /// Makes the next fetch a full fetch. That fetch carries the old session's id, so the leader
     /// closes the old session.
-    pub(crate) fn reset(&mut self) {
+    pub fn reset(&mut self) {
         self.epoch = 0;
     }
 
     /// Sets the position from which the next fetch reads a partition. `None` removes the partition.
     /// A partition that is removed and added again is named even at its old position, because it
     /// may have missed an answer.
-    pub(crate) fn want(&mut self, key: ReplicaKey, position: Option<Position>) {
+    pub fn want(&mut self, key: ReplicaKey, position: Option<Position>) {
         let asked = self.asked(key);
         let has_changed = self.named.remove(&key).is_some() || self.forgotten.remove(&key);
         match position {
@@ -107,7 +106,7 @@ impl Session {
         }
     }
 
-    pub(crate) fn asked(&self, key: ReplicaKey) -> Option<Position> {
+    pub fn asked(&self, key: ReplicaKey) -> Option<Position> {
         self.asked.get(&key).copied()
     }
 
@@ -116,12 +115,12 @@ impl Session {
     }
 
     /// Whether the next fetch would ask for nothing.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.forgotten.len() == self.asked.len() && !self.has_new_position()
     }
 
     /// Builds the next fetch, and records its positions as sent.
-    pub(crate) fn ask(&mut self) -> Ask {
+    pub fn ask(&mut self) -> Ask {
         let mut named = Vec::from_iter(std::mem::take(&mut self.named));
         let mut forgotten = Vec::from_iter(std::mem::take(&mut self.forgotten));
         self.asked.extend(named.iter().copied());
@@ -160,7 +159,7 @@ impl Session {
 
     /// Records that the leader has answered `ask` with the session `id`. An id of 0 means that the
     /// leader keeps no session.
-    pub(crate) fn answered(&mut self, ask: &Ask, id: i32) {
+    pub fn answered(&mut self, ask: &Ask, id: i32) {
         self.is_declined = id == 0;
         (self.id, self.epoch) = match id {
             0 => (0, 0),
@@ -177,7 +176,7 @@ pub(super) fn epoch_after(epoch: i32) -> i32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{PartitionIndex, TopicId};
+    use ottla_metadata::{PartitionIndex, TopicId};
 
     fn key(partition: i32) -> ReplicaKey {
         ReplicaKey {

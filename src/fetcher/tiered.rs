@@ -3,21 +3,21 @@
 
 use std::time::Duration;
 
+use ottla_config::{Layers, LiveConfig};
+use ottla_net::peer::PeerConnection;
+use ottla_replica::following::Answer;
+use ottla_replica::{Replica, ReplicaKey};
 use ottla_storage::Offset;
 use ottla_storage::producer_state::ProducerStates;
+use ottla_telemetry::clock;
+use ottla_wire::api::ApiKey;
+use ottla_wire::frame;
+use ottla_wire::header::decode_response_header;
+use ottla_wire::messages::read_producers::{ReadProducersRequest, ReadProducersResponse};
+use ottla_wire::reader::Reader;
 
 use super::exchange::{ExchangeError, header};
 use super::{Position, Settings};
-use crate::clock;
-use crate::config::{Layers, LiveConfig};
-use crate::net::peer::PeerConnection;
-use crate::replica::following::Answer;
-use crate::replica::{Replica, ReplicaKey};
-use crate::wire::api::ApiKey;
-use crate::wire::frame;
-use crate::wire::header::decode_response_header;
-use crate::wire::messages::read_producers::{ReadProducersRequest, ReadProducersResponse};
-use crate::wire::reader::Reader;
 
 /// The end of the remote log, if the follower's log is empty and `follower.fetch.last.tiered.offset.enable` lets it begin there.
 pub(super) fn shortcut(settings: &Settings, key: ReplicaKey, asked: Position) -> Option<Offset> {

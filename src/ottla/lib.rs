@@ -6,7 +6,6 @@
 mod checkup;
 pub mod cli;
 pub mod console;
-pub mod fetcher;
 pub mod http;
 mod mirror;
 pub mod monitor;
@@ -53,6 +52,13 @@ pub mod replica {
         Chore, OPEN_PAUSE, PartitionChange, Producers, Replica, ReplicaKey, ReplicaMap, Replicas,
         Watching, batch_policy, combining, directory_moves, following, isr_change, mirrored, news,
         placement, repair, replicas, request, stats, throttle, tiered, view, worker,
+    };
+}
+
+/// Fetches records from the partitions' leaders for this broker's follower replicas.
+pub mod fetcher {
+    pub use ottla_fetcher::{
+        Accepted, Ask, Fetchers, Limit, Partitions, Pipeline, Position, Purpose, Step, Window, said,
     };
 }
 

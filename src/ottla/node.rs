@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
+use ottla_fetcher::Fetchers;
 use ottla_quorum::QuorumError;
 use ottla_runtime::task;
 use tokio::sync::watch;
@@ -28,7 +29,6 @@ use crate::clock;
 use crate::config::layers::MIN_INSYNC_REPLICAS;
 use crate::config::{Endpoint, Listener as ListenerConfig, NodeConfig};
 use crate::console::{Console, Runner};
-use crate::fetcher::Fetchers;
 use crate::metadata::{BrokerEpoch, MetadataImage, Publisher};
 use crate::monitor::Monitor;
 use crate::net::{Listener, SocketOptions};
@@ -480,7 +480,7 @@ impl Node {
             let (metadata, registration) = (broker.metadata.clone(), broker.registration.clone());
             let epoch = Box::new(move || *registration.borrow());
             let throttle = broker.follower_throttle.clone();
-            Fetchers::start_reporting(
+            ottla_fetcher::start_reporting(
                 &config,
                 security.to_brokers.clone(),
                 metadata,

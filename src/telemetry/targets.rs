@@ -22,6 +22,7 @@ pub(super) const CRATES: &[&str] = &[
     "config",
     "controller",
     "coordinator",
+    "fetcher",
     "metadata",
     "net",
     "platform",

@@ -148,17 +148,13 @@ fn unwrapped(text: &str) -> String {
 /// The modules of the top crate from the bottom up, each with the modules that it may import. `ottla_cli` is the command line's crate.
 const IMPORTS: &[(&str, &str)] = &[
     ("ottla_cli", ""),
-    ("fetcher", ""),
     ("checkup", ""),
-    ("mirror", "fetcher"),
+    ("mirror", ""),
     ("monitor", "mirror"),
     ("tiering", "monitor"),
     ("console", "ottla_cli monitor"),
     ("http", "ottla_cli monitor console"),
-    (
-        "node",
-        "fetcher checkup monitor mirror tiering console http",
-    ),
+    ("node", "checkup monitor mirror tiering console http"),
     ("offline", "tiering node"),
     ("testing", "node"),
     ("cli", "ottla_cli monitor node offline"),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::{ClientError, Link};
+use ottla_fetcher::records_of;
 use ottla_storage::batch::BatchHeader;
 use ottla_storage::{LeaderEpoch, Offset};
 use tokio::time::sleep;
@@ -11,7 +12,6 @@ use tokio::time::sleep;
 use super::feed::{TRANSFER_WITHIN, WAIT_MAX};
 use super::last_batch::Reply;
 use super::partition::TopicPartition;
-use crate::fetcher::records_of;
 use crate::wire::Uuid;
 use crate::wire::error_code::ErrorCode;
 use crate::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
