@@ -35,7 +35,7 @@ pub(crate) struct Checksums {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     state: Mutex<Option<LoadedChecksums>>,
-    cheap_rolls: OnceLock<Arc<SegmentRollWritePolicy>>,
+    roll_write_policy: OnceLock<Arc<SegmentRollWritePolicy>>,
 }
 
 #[derive(Debug, Default)]
@@ -60,16 +60,17 @@ impl Checksums {
             fs,
             dir: dir.to_owned(),
             state: Mutex::default(),
-            cheap_rolls: OnceLock::new(),
+            roll_write_policy: OnceLock::new(),
         }
     }
 
     /// Allows later changes to be appended to the `checksums` file, which is cheaper than a rewrite. Appends happen only while the feature
-    /// switch `cheap_rolls` is on.
+    /// switch in `roll_write_policy` is on.
     ///
     /// Call [`Self::rewrite_file_if_appended_to`] before closing the log, because earlier releases cannot read appended lines.
-    pub(crate) fn enable_appends(&self, cheap_rolls: &Arc<SegmentRollWritePolicy>) {
-        self.cheap_rolls.get_or_init(|| Arc::clone(cheap_rolls));
+    pub(crate) fn enable_appends(&self, roll_write_policy: &Arc<SegmentRollWritePolicy>) {
+        self.roll_write_policy
+            .get_or_init(|| Arc::clone(roll_write_policy));
     }
 
     fn with_loaded_checksums<T>(
@@ -183,14 +184,14 @@ impl Checksums {
 
     /// Appends `changes` to the `checksums` file and syncs it. Returns false, and writes nothing, if the file has to be rewritten instead.
     fn try_append_changes(&self, changes: &[EntryChange]) -> Result<bool, Fault> {
-        let Some(cheap_rolls) = self.cheap_rolls.get() else {
+        let Some(roll_write_policy) = self.roll_write_policy.get() else {
             return Ok(false);
         };
         let planned = self.with_loaded_checksums(|state| {
             let removals = state.dropped.iter().map(|name| EntryChange::removal(name));
             let all: Vec<_> = removals.chain(changes.iter().cloned()).collect();
             let is_small = state.contents.entries.len() <= ENTRY_COUNT_THRESHOLD_FOR_APPENDING;
-            let may_append = cheap_rolls.may_skip_full_file_write(is_small)
+            let may_append = roll_write_policy.may_skip_full_file_write(is_small)
                 && state.has_room_for_lines(all.len());
             may_append.then_some((all, state.contents.extent))
         });

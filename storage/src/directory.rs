@@ -131,15 +131,15 @@ pub(crate) struct Directory {
     pub(crate) journal: Journal,
     pub(crate) write_ahead: WriteAhead,
     pub(crate) queue: Queue,
-    pub(crate) watch: Arc<FsCallTracker>,
+    pub(crate) call_tracker: Arc<FsCallTracker>,
     pub(crate) ballast_bytes: u64,
-    pub(crate) cleaned: FirstDirtyOffsets,
-    pub(crate) holdups: CleanupDelaysByLog,
-    pub(crate) doubts: Arc<doubts::LogsWithPossibleDataLoss>,
+    pub(crate) first_dirty_offsets: FirstDirtyOffsets,
+    pub(crate) cleanup_delays: CleanupDelaysByLog,
+    pub(crate) doubts: Arc<doubts::LogsInDoubt>,
     /// The logs that the node no longer uses but keeps on disk. Each entry has the log's key and the name of its `-stray` subdirectory.
     pub(crate) strays: Mutex<std::collections::BTreeSet<(LogKey, String)>>,
     pub(crate) checksums: Checksums,
-    pub(crate) cheap_rolls: Arc<cheap_rolls::SegmentRollWritePolicy>,
+    pub(crate) roll_write_policy: Arc<cheap_rolls::SegmentRollWritePolicy>,
     pub(crate) open_files: Arc<OpenFiles>,
     crowded_from: usize,
     /// The open logs that have compaction enabled. The cleaner picks its work from these logs.
@@ -160,7 +160,7 @@ pub(crate) struct NewDirectoryArgs {
     pub(crate) events: Arc<dyn LogEvents>,
     pub(crate) journal: Journal,
     pub(crate) write_ahead: WriteAhead,
-    pub(crate) watch: Arc<FsCallTracker>,
+    pub(crate) call_tracker: Arc<FsCallTracker>,
     pub(crate) health: Arc<Health>,
     pub(crate) queue_capacity: usize,
     pub(crate) open_files: usize,
@@ -169,31 +169,28 @@ pub(crate) struct NewDirectoryArgs {
 }
 
 impl Directory {
-    pub(crate) fn new(parts: NewDirectoryArgs) -> Self {
+    pub(crate) fn new(args: NewDirectoryArgs) -> Self {
         Self {
-            doubts: Arc::new(doubts::LogsWithPossibleDataLoss::new(
-                Arc::clone(&parts.fs),
-                &parts.path,
-            )),
+            doubts: Arc::new(doubts::LogsInDoubt::new(Arc::clone(&args.fs), &args.path)),
             strays: Mutex::default(),
-            checksums: Checksums::new(Arc::clone(&parts.fs), &parts.path),
-            cheap_rolls: Arc::default(),
-            path: parts.path,
-            id: parts.id,
-            fs: parts.fs,
-            clock: parts.clock,
-            events: parts.events,
-            journal: parts.journal,
-            write_ahead: parts.write_ahead,
-            queue: Queue::new(parts.queue_capacity),
-            watch: parts.watch,
-            ballast_bytes: parts.ballast_bytes,
-            cleaned: FirstDirtyOffsets::default(),
-            holdups: CleanupDelaysByLog::default(),
-            open_files: Arc::new(OpenFiles::new(parts.open_files)),
-            crowded_from: parts.crowded_from,
+            checksums: Checksums::new(Arc::clone(&args.fs), &args.path),
+            roll_write_policy: Arc::default(),
+            path: args.path,
+            id: args.id,
+            fs: args.fs,
+            clock: args.clock,
+            events: args.events,
+            journal: args.journal,
+            write_ahead: args.write_ahead,
+            queue: Queue::new(args.queue_capacity),
+            call_tracker: args.call_tracker,
+            ballast_bytes: args.ballast_bytes,
+            first_dirty_offsets: FirstDirtyOffsets::default(),
+            cleanup_delays: CleanupDelaysByLog::default(),
+            open_files: Arc::new(OpenFiles::new(args.open_files)),
+            crowded_from: args.crowded_from,
             compacted: Mutex::default(),
-            health: parts.health,
+            health: args.health,
             is_full: AtomicBool::new(false),
             out_of_resources_at: AtomicU64::new(0),
         }
@@ -240,7 +237,7 @@ impl Directory {
                 free some space, enlarge the disk, or lower the retention of the largest topics");
             self.events.directory(self.id, DirectoryEvent::DiskFull);
             self.queue
-                .push_exclusive_job(Box::new(ballast::release_reserve_and_poll_for_space));
+                .push_exclusive_job(Box::new(ballast::on_disk_full));
             write_ahead::upkeep::queue_file_maintenance(self);
         }
     }
@@ -284,7 +281,7 @@ impl Directory {
     /// Unregisters a log from the cleaner. Call it when the log is closed or compaction is disabled for the log.
     pub(crate) fn unregister_from_cleaner(&self, key: LogKey) {
         self.compacted.lock().remove(&key);
-        self.holdups
+        self.cleanup_delays
             .remove(key, &CleanupDelayKind::COMPACTION_KINDS);
     }
 
@@ -297,7 +294,9 @@ impl Directory {
 
     /// The age of the oldest unfinished file system call, or zero if there is none.
     pub(crate) fn oldest_pending_fs_call_age(&self) -> Duration {
-        self.watch.oldest_call_age(self.now()).unwrap_or_default()
+        self.call_tracker
+            .oldest_call_age(self.now())
+            .unwrap_or_default()
     }
 }
 

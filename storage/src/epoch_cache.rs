@@ -163,8 +163,8 @@ mod tests {
         }))
     }
 
-    fn epoch_end(cache: &EpochCache, asked: u16, log_end: u32) -> Option<(i32, i64)> {
-        let end = cache.end_offset_for(epoch(asked), offset(log_end))?;
+    fn epoch_end(cache: &EpochCache, requested: u16, log_end: u32) -> Option<(i32, i64)> {
+        let end = cache.end_offset_for(epoch(requested), offset(log_end))?;
         Some((end.epoch.get(), end.end.get()))
     }
 
@@ -242,13 +242,13 @@ mod tests {
     }
 
     impl ModelLog {
-        /// Finds the end offset of the epoch `asked` by scanning all records.
-        fn epoch_end(&self, asked: u16) -> usize {
+        /// Finds the end offset of the epoch `requested` by scanning all records.
+        fn epoch_end(&self, requested: u16) -> usize {
             let higher = self
                 .records
                 .iter()
                 .skip(self.log_start)
-                .position(|e| *e > asked);
+                .position(|e| *e > requested);
             higher.map_or(self.records.len(), |i| i + self.log_start)
         }
     }

@@ -1,8 +1,8 @@
-//! Tracks *holdups*, the conditions that currently delay retention or compaction of the logs in a data directory.
+//! Tracks *cleanup delays*, the conditions that currently delay retention or compaction of the logs in a data directory.
 //!
-//! - A holdup is recorded by the code that encounters it, such as the cleaner. Listing the holdups therefore needs no scan of the logs and
+//! - A cleanup delay is recorded by the code that encounters it, such as the cleaner. Listing the cleanup delays therefore needs no scan of the logs and
 //!   no disk I/O.
-//! - Most holdups are normal and end by themselves. The code that reads the list decides which holdups have lasted too long.
+//! - Most cleanup delays are normal and end by themselves. The code that reads the list decides which cleanup delays have lasted too long.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -160,13 +160,15 @@ impl LogShared {
         kind: CleanupDelayKind,
         change: impl FnOnce(Option<Holdup>) -> Option<Holdup>,
     ) {
-        self.directory.holdups.update(self.key, kind, |known| {
-            let is_unwatched = CleanupDelayKind::COMPACTION_KINDS.contains(&kind)
-                && !self.config().compaction.is_enabled;
-            if self.is_closed() || is_unwatched {
-                return known;
-            }
-            change(known)
-        });
+        self.directory
+            .cleanup_delays
+            .update(self.key, kind, |known| {
+                let is_unwatched = CleanupDelayKind::COMPACTION_KINDS.contains(&kind)
+                    && !self.config().compaction.is_enabled;
+                if self.is_closed() || is_unwatched {
+                    return known;
+                }
+                change(known)
+            });
     }
 }

@@ -149,12 +149,8 @@ impl ReplayedState {
             return false;
         }
         if header.last_offset() >= self.log_start {
-            if Transactions::replay_batch_and_index_abort(
-                &mut self.aborted,
-                &mut self.producers,
-                batch,
-            )
-            .is_err()
+            if Transactions::replay_txn_batch(&mut self.aborted, &mut self.producers, batch)
+                .is_err()
             {
                 return false;
             }
@@ -216,7 +212,7 @@ impl KafkaLog {
                 // Write a producer snapshot at the segment's start. A later truncation of this segment then need not replay older segments.
                 new.write_producer_snapshot(base, &replay.producers)?;
             }
-            let (segment, end) = replay_segment(&path, (base, next), &mut replay, each)?;
+            let (segment, end) = replay_segment(&path, base, next, &mut replay, each)?;
             if end.is_early && (self.is_clean || replay.order.next_offset() < self.recovery_point) {
                 return Err(ImportError::Damaged(path, end.position));
             }
@@ -253,7 +249,8 @@ impl KafkaLog {
 
 fn replay_segment(
     path: &Path,
-    (base, next): (Offset, Option<Offset>),
+    base: Offset,
+    next: Option<Offset>,
     replay: &mut ReplayedState,
     each: &mut dyn FnMut(&BatchView<'_>),
 ) -> Result<(ActiveSegmentState, FileEnd), ImportError> {

@@ -437,7 +437,7 @@ impl Journal {
             let successor = successor.map(|successor| Arc::clone(&successor.file));
             (Arc::clone(&inner.file), successor, inner.appended)
         };
-        // Sync without holding the `inner` lock. Otherwise a request thread that calls `put` would have to wait for the disk.
+        // Sync without holding the `inner` lock. Otherwise a data core that calls `put` would have to wait for the disk.
         file.sync()?;
         successor.map_or(Ok(()), |successor| successor.sync())?;
         let mut inner = self.lock();

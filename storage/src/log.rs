@@ -197,8 +197,8 @@ impl PartitionLog {
         let view = shared.view.load_full();
         shared.set_config(&config);
         shared.home.log.get_or_init(|| Arc::downgrade(&shared));
-        let cheap_rolls = &shared.directory.cheap_rolls;
-        shared.home.checksums.enable_appends(cheap_rolls);
+        let roll_write_policy = &shared.directory.roll_write_policy;
+        shared.home.checksums.enable_appends(roll_write_policy);
         Self {
             shared,
             config,
@@ -351,7 +351,7 @@ impl PartitionLog {
     /// Applies a written batch to the producer and transaction state.
     fn update_producer_state(&mut self, batch: &BatchView<'_>) {
         if let Err(error) = self.transactions.apply_batch(&mut self.producers, batch) {
-            // The batch is already in the log, so it is too late to reject it.
+            // The batch is already in the log, so it is too late to refuse it.
             tracing::error!(log = %self.shared.key, %error, "cannot read a transaction marker, so its transaction stays open");
         }
     }
@@ -399,7 +399,8 @@ impl PartitionLog {
         &self.shared
     }
 
-    fn count_append_and_maybe_flush(&mut self, messages: u64, bytes: u64) {
+    /// Counts an append, and requests a flush if one is due.
+    fn on_appended(&mut self, messages: u64, bytes: u64) {
         self.unflushed.messages = self.unflushed.messages.saturating_add(messages);
         self.unflushed.bytes = self.unflushed.bytes.saturating_add(bytes);
         let flush = &self.config.flush;

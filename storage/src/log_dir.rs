@@ -27,7 +27,7 @@ use crate::compact::CompactedLog;
 use crate::directory::events::{Clock, LogEvents};
 use crate::directory::queue::{QueueFull, QueuedJob};
 use crate::directory::{Directory, DirectoryFailure};
-use crate::directory::{Fault, doubts::LogsWithPossibleDataLoss};
+use crate::directory::{Fault, doubts::LogsInDoubt};
 use crate::fs::{File, Fs, OpenMode, Space};
 use crate::holdup::Holdup;
 use crate::ids::{DirectoryId, Offset};
@@ -195,7 +195,7 @@ struct Catalog {
     /// The logs in which recovery has rebuilt a possibly damaged segment or its indexes since startup.
     salvaged: Mutex<BTreeSet<LogKey>>,
     /// The logs that may have lost their last records, according to their recovery scan.
-    uncertain_ends: Mutex<BTreeMap<LogKey, recover::LogEndAfterPossibleLoss>>,
+    uncertain_ends: Mutex<BTreeMap<LogKey, recover::LogEndInDoubt>>,
 }
 
 /// A guard that gives one job exclusive access to the files of a closed log, until the guard is dropped.
@@ -360,20 +360,20 @@ impl LogDir {
     /// Clears the mark that a log may have lost synced records. Call this when its replica is in sync again.
     pub fn end_doubt(&self, key: LogKey) {
         if self.directory.doubts.unmark_log(key) {
-            self.queue_write_of_possible_loss_file(LogsWithPossibleDataLoss::save);
+            self.queue_doubts_write(LogsInDoubt::save);
         }
     }
 
     /// Starts to record on disk which logs may have lost synced records. The recording stays enabled after a restart.
     pub fn store_doubts(&self) {
-        self.queue_write_of_possible_loss_file(LogsWithPossibleDataLoss::start_persisting);
+        self.queue_doubts_write(LogsInDoubt::start_persisting);
     }
 
     /// Enables or disables two optimizations of a segment roll, which need feature level 21. A roll may then skip a large producer
     /// snapshot, and may append to the log's `checksums` file instead of rewriting it.
     pub fn allow_cheap_rolls(&self, is_allowed: bool) {
         self.directory
-            .cheap_rolls
+            .roll_write_policy
             .set_may_skip_full_writes(is_allowed);
     }
 
@@ -395,14 +395,11 @@ impl LogDir {
     #[doc(hidden)]
     pub fn treat_files_as_large(&self) {
         self.directory
-            .cheap_rolls
+            .roll_write_policy
             .skip_full_writes_of_small_files_too();
     }
 
-    fn queue_write_of_possible_loss_file(
-        &self,
-        write: fn(&LogsWithPossibleDataLoss) -> Result<(), Fault>,
-    ) {
+    fn queue_doubts_write(&self, write: fn(&LogsInDoubt) -> Result<(), Fault>) {
         self.directory
             .queue
             .push_exclusive_job(Box::new(move |directory| {
@@ -428,7 +425,10 @@ impl LogDir {
 
     /// The offset below which the cleaner has cleaned a log.
     pub fn cleaned_to(&self, key: LogKey) -> Offset {
-        self.directory.cleaned.get(key).unwrap_or_default()
+        self.directory
+            .first_dirty_offsets
+            .get(key)
+            .unwrap_or_default()
     }
 
     /// The logs that were not closed cleanly, and are waiting for their recovery scan.
@@ -509,7 +509,7 @@ impl LogDir {
 
     /// The conditions that currently delay retention or compaction in this directory, each with its log.
     pub fn holdups(&self) -> Vec<(LogKey, Holdup)> {
-        self.directory.holdups.all()
+        self.directory.cleanup_delays.all()
     }
 
     /// The open logs that have compaction enabled. The cleaner picks its work from this list.

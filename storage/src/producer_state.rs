@@ -55,7 +55,7 @@ pub enum ProducerError {
     InvalidEpoch {
         /// The producer.
         id: ProducerId,
-        /// The producer epoch in the rejected batch or marker.
+        /// The producer epoch in the refused batch or marker.
         found: ProducerEpoch,
         /// The producer's current epoch in this log.
         current: ProducerEpoch,
@@ -65,7 +65,7 @@ pub enum ProducerError {
     OutOfOrderSequence {
         /// The producer.
         id: ProducerId,
-        /// The base sequence of the rejected batch.
+        /// The base sequence of the refused batch.
         found: Sequence,
         /// The sequence number that must come next.
         expected: Sequence,
@@ -181,7 +181,8 @@ impl ProducerStates {
     ) -> Result<Self, SnapshotError> {
         let size = snapshot.len() as u64;
         Self::read_snapshot(
-            (snapshot, size),
+            snapshot,
+            size,
             end,
             ArrivalTimeRange::UNKNOWN,
             now,
@@ -196,7 +197,8 @@ impl ProducerStates {
     /// Like [`Self::decode`], but streams the snapshot from a file of `size` bytes. `received` bounds the time at which the producers'
     /// batches can have arrived. Each producer's last timestamp is clamped to that range before its expiry is computed.
     pub(crate) fn read_snapshot(
-        (snapshot, size): (impl Read, u64),
+        snapshot: impl Read,
+        size: u64,
         end: Offset,
         received: ArrivalTimeRange,
         now: WallMillis,
@@ -262,15 +264,15 @@ impl ProducerStates {
         self.entries.received = received;
     }
 
-    /// Raises the producer's last-seen time to at least `moment`. Does nothing if the producer is unknown.
-    pub(crate) fn postpone_expiry(&mut self, id: ProducerId, moment: WallMillis) {
-        self.entries.postpone_expiry(id, moment);
+    /// Raises the producer's last-seen time to at least `time`. Does nothing if the producer is unknown.
+    pub(crate) fn postpone_expiry(&mut self, id: ProducerId, time: WallMillis) {
+        self.entries.postpone_expiry(id, time);
     }
 
     /// Checks the epoch and sequence of `append` against the producer's batches in the log and in `staged`. Changes nothing.
     ///
     /// # Errors
-    /// See [`ProducerError`]. The caller must reject the batch.
+    /// See [`ProducerError`]. The caller must refuse the batch.
     pub fn check(
         &self,
         staged: &StagedProducers,

@@ -14,7 +14,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::directory::doubts::LogsWithPossibleDataLoss;
+use crate::directory::doubts::LogsInDoubt;
 use crate::directory::{Directory, Fault, replace_file_atomically};
 use crate::fs::Fs;
 use crate::ids::{LeaderEpoch, LogId, Offset};
@@ -49,23 +49,23 @@ pub(crate) struct RecoveredLog {
 /// Scans a log after an unclean shutdown or damage, and rebuilds damaged segments from their intact batches. `suspects` are the base
 /// offsets of the segments that the caller already believes to be damaged or missing. They are repaired before the scan.
 pub(crate) fn recover(
-    site: &LogContext,
+    context: &LogContext,
     state: &LogState,
     suspects: &[Offset],
 ) -> Result<RecoveredLog, OpenError> {
-    verify_or_restore_partition_metadata(site)?;
-    let first = leftovers::clean_up_and_list_files(&site.home)?
+    verify_or_restore_partition_metadata(context)?;
+    let first = leftovers::clean_up_and_list_files(&context.home)?
         .bases
         .first()
         .copied()
         .filter(|first| *first > state.log_start);
     let start = first
-        .map(|first| epochs::infer_log_start(&site.home, first))
+        .map(|first| epochs::infer_log_start(&context.home, first))
         .transpose()?
         .flatten();
     // `start` is `Some` if the files show that retention has advanced the log start beyond `state.log_start`. The stored `state` is then
     // out of date, so its recovery point cannot be relied on to reveal a loss of synced records. Mark the log as possibly incomplete.
-    site.record_possible_tail_loss_if(start.is_some())?;
+    context.mark_in_doubt_if(start.is_some())?;
     let log_start = start.unwrap_or(state.log_start);
     let state = &LogState {
         log_start,
@@ -76,10 +76,10 @@ pub(crate) fn recover(
     let mut due = suspects.to_vec();
     loop {
         for base in due.drain(..) {
-            salvage::salvage_segment(site, state, base)?;
+            salvage::salvage_segment(context, state, base)?;
             salvaged.insert(base);
         }
-        let outcome = scan::recover(site, state);
+        let outcome = scan::recover(context, state);
         match outcome
             .as_ref()
             .err()
@@ -249,7 +249,7 @@ pub(crate) struct LogContext {
     expiry: WallMillis,
     /// Whether the data directory has at least `Tuning::crowded_from` logs. Recovery may then omit a small log's index and snapshot files.
     is_crowded: bool,
-    doubts: Arc<LogsWithPossibleDataLoss>,
+    doubts: Arc<LogsInDoubt>,
 }
 
 impl LogContext {
@@ -273,9 +273,9 @@ impl LogContext {
 
     /// If `is_in_doubt`, records that the log may have lost synced records at its end. Call this before truncating or replacing the
     /// damaged files, because the repair destroys the evidence of the loss.
-    fn record_possible_tail_loss_if(&self, is_in_doubt: bool) -> Result<(), Fault> {
+    fn mark_in_doubt_if(&self, is_in_doubt: bool) -> Result<(), Fault> {
         if is_in_doubt {
-            self.doubts.mark_possible_data_loss([self.key])
+            self.doubts.mark_in_doubt([self.key])
         } else {
             Ok(())
         }
@@ -295,8 +295,8 @@ pub(crate) fn read_topic_id(fs: &dyn Fs, dir: &Path) -> Result<Option<LogId>, Op
 
 /// Checks that `partition.metadata` holds this log's topic id. If the file is missing or damaged, rewrites it with the topic id from the
 /// journal. Also recreates the log's directory if necessary.
-fn verify_or_restore_partition_metadata(site: &LogContext) -> Result<(), OpenError> {
-    let (home, expected) = (&site.home, site.key.log);
+fn verify_or_restore_partition_metadata(context: &LogContext) -> Result<(), OpenError> {
+    let (home, expected) = (&context.home, context.key.log);
     let problem = match read_topic_id(&*home.fs, &home.dir) {
         Ok(Some(found)) if found == expected => return Ok(()),
         Ok(Some(found)) if !ids_differ_in_one_character(found, expected) => {

@@ -189,7 +189,7 @@ pub(crate) struct Segment {
     file: Arc<SegmentFile>,
     /// The in-memory index of a sealed segment, which is kept until its index files have been written.
     index: ArcSwapOption<SegmentIndexSnapshot>,
-    checked: IndexVerificationState,
+    index_verification: IndexVerificationState,
     /// Whether this segment has stopped using its index files. The files are named after the base offset, so another segment with the
     /// same base offset, such as a compacted copy, may have replaced them.
     are_index_files_disowned: AtomicBool,
@@ -203,7 +203,7 @@ pub(crate) struct Segment {
     pub(crate) is_excerpt: bool,
     /// Whether the segment has failed an integrity check, so that its intact batches must be salvaged into new segments.
     is_suspect: AtomicBool,
-    pub(crate) trust: VerificationCache,
+    pub(crate) verification_cache: VerificationCache,
 }
 
 impl Segment {
@@ -228,14 +228,14 @@ impl Segment {
             home,
             file,
             index: ArcSwapOption::empty(),
-            checked: IndexVerificationState::default(),
+            index_verification: IndexVerificationState::default(),
             are_index_files_disowned: AtomicBool::new(false),
             size: OnceLock::new(),
             max_timestamp: OnceLock::new(),
             is_hole: false,
             is_excerpt: false,
             is_suspect: AtomicBool::new(false),
-            trust: VerificationCache::default(),
+            verification_cache: VerificationCache::default(),
         }
     }
 
@@ -292,13 +292,13 @@ impl Segment {
     }
 
     pub(crate) fn has_bad_index(&self) -> bool {
-        self.checked.is_bad.load(Ordering::Acquire)
+        self.index_verification.is_bad.load(Ordering::Acquire)
     }
 
     /// Stops using the index files after a failed check, and requests their rebuild unless they were already marked as bad. No rebuild is
     /// requested if the segment itself awaits repair, or if the log is only being copied or inspected.
-    pub(crate) fn mark_index_bad_and_request_rebuild(&self, kind: FileKind, why: &io::Error) {
-        if !self.checked.is_bad.swap(true, Ordering::AcqRel)
+    pub(crate) fn report_bad_index(&self, kind: FileKind, why: &io::Error) {
+        if !self.index_verification.is_bad.swap(true, Ordering::AcqRel)
             && self.home.owner.is_some()
             && !self.is_damage_suspected()
         {
@@ -309,7 +309,9 @@ impl Segment {
 
     /// Allows the index files to be used again, after they have been rebuilt.
     pub(crate) fn clear_bad_index_flag(&self) {
-        self.checked.is_bad.store(false, Ordering::Release);
+        self.index_verification
+            .is_bad
+            .store(false, Ordering::Release);
     }
 
     /// Flags the segment for repair if `error` means that the segment's file is damaged or missing.
@@ -368,7 +370,7 @@ impl Segment {
     }
 
     /// Whether `error` means that the log file cannot be reopened at its path. A `NotFound` error also flags the segment for repair.
-    pub(crate) fn detect_and_report_missing_file(&self, error: &io::Error) -> bool {
+    pub(crate) fn detect_missing_file(&self, error: &io::Error) -> bool {
         let is_missing = error.kind() == io::ErrorKind::NotFound;
         if is_missing {
             self.report_suspected_damage(error);

@@ -232,7 +232,8 @@ pub fn check(
     if must_read_records(batch.header(), policy, source, target) {
         return records::check_and_recompress(
             &batch,
-            (source, target),
+            source,
+            target,
             policy,
             arrival.now,
             work_left,
@@ -333,14 +334,14 @@ fn must_read_records(
     source: Compression,
     target: Compression,
 ) -> bool {
-    let is_asked = match policy.records {
+    let is_requested = match policy.records {
         RecordChecks::ByCodec => source == Compression::None,
         RecordChecks::Full => true,
         RecordChecks::Header => false,
     };
     let has_false_max = policy.timestamps.kind == TimestampType::CreateTime
         && header.max_timestamp() < header.base_timestamp();
-    is_asked || policy.is_compacted || source != target || has_false_max
+    is_requested || policy.is_compacted || source != target || has_false_max
 }
 
 /// Checks the header's timestamps, for a batch whose records are not read. Returns the maximum timestamp.

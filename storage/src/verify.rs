@@ -332,15 +332,18 @@ impl DirectoryChecker<'_> {
                 .map_err(to_verify_error(&path))?
                 .map_or(0, |stat| stat.len);
             self.summary.bytes += size;
-            let outline = SegmentConstraints {
+            let constraints = SegmentConstraints {
                 base,
                 next: bases.get(at + 1).copied(),
                 recovery_point,
                 epochs: &epochs,
             };
-            let contents =
-                intact::analyze_segment(home, outline, file.as_deref().map(|file| (file, size)))
-                    .map_err(to_verify_error(&path))?;
+            let contents = intact::analyze_segment(
+                home,
+                constraints,
+                file.as_deref().map(|file| (file, size)),
+            )
+            .map_err(to_verify_error(&path))?;
             let intact_bytes: u64 = contents
                 .pieces
                 .iter()

@@ -193,7 +193,7 @@ impl FileRange {
     /// may have been evicted from the page cache, because the copy on the disk may be damaged.
     pub fn distrust(&self) {
         if let Some(segment) = &self.segment {
-            segment.trust.invalidate();
+            segment.verification_cache.invalidate();
         }
     }
 
@@ -355,7 +355,7 @@ impl LogView {
             let next = segment
                 .scan_headers_from(range.position + range.len)
                 .and_then(|mut it| it.next());
-            let next = next.map_err(|source| segment.report_and_convert_error(source))?;
+            let next = next.map_err(|source| segment.on_scan_error(source))?;
             end = next.map_or(end, |(_, header)| header.base_offset());
         }
         Ok(aborted.overlapping_range(offset, end))
@@ -380,7 +380,7 @@ impl LogView {
         let after = segment.end_offset_at_position(end);
         after
             .map(Some)
-            .map_err(|source| segment.report_and_convert_error(source))
+            .map_err(|source| segment.on_scan_error(source))
     }
 
     /// Calls `visit` for each batch header in `range`, until `visit` returns false. `range` must come from this view.
@@ -400,7 +400,7 @@ impl LogView {
             let mut scan = HeaderScan::new(file, range.position, range.position + range.len);
             while scan
                 .next()
-                .map_err(|source| segment.report_and_convert_error(source))?
+                .map_err(|source| segment.on_scan_error(source))?
                 .is_some_and(|(_, header)| visit(&header))
             {}
         }
@@ -555,7 +555,7 @@ impl LogView {
             return Ok(FileRange::empty());
         };
         self.fail_if_segment_is_lost(at)?;
-        let fault = |source| segment.report_and_convert_error(source);
+        let fault = |source| segment.on_scan_error(source);
         let tail = self.active.tail.as_ref();
         let tail = tail.filter(|tail| tail.base == offset && segment.index.is_some());
         let (position, base) = match tail {
@@ -628,7 +628,7 @@ impl LogView {
         for segment in
             (self.index_of_segment_containing(offset)..).map_while(|at| self.segment_at_index(at))
         {
-            let fault = |source| segment.report_and_convert_error(source);
+            let fault = |source| segment.on_scan_error(source);
             while let Some((_, header)) = segment.first_batch_at_or_after(offset).map_err(fault)? {
                 // Skip the empty batches that compaction leaves.
                 if header.record_count() > 0 {
@@ -651,7 +651,7 @@ impl LogView {
         for segment in
             (self.index_of_segment_containing(offset)..).map_while(|at| self.segment_at_index(at))
         {
-            let fault = |source| segment.report_and_convert_error(source);
+            let fault = |source| segment.on_scan_error(source);
             while let Some((_, header)) = segment.first_batch_at_or_after(offset).map_err(fault)? {
                 offset = offset.max(header.base_offset());
                 if offset >= range.end {
@@ -722,7 +722,7 @@ impl LogView {
         {
             return Ok(Some(max.timestamp));
         }
-        let fault = |source| segment.report_and_convert_error(source);
+        let fault = |source| segment.on_scan_error(source);
         let mut reader = VerifyingBatchReader::new(
             self.expected_segment_contents(at, segment),
             segment.file().map_err(fault)?,
@@ -756,7 +756,7 @@ impl LogView {
             Some(segment) if segment.index.is_some() => Ok(self.active.max_timestamp),
             Some(segment) => segment
                 .sealed_max_timestamp()
-                .map_err(|source| segment.report_and_convert_error(source)),
+                .map_err(|source| segment.on_scan_error(source)),
         }
     }
 
@@ -769,7 +769,7 @@ impl LogView {
         let Some(segment) = self.segment_at_index(at).filter(|segment| segment.size > 0) else {
             return Ok(None);
         };
-        let fault = |source| segment.report_and_convert_error(source);
+        let fault = |source| segment.on_scan_error(source);
         let file = segment.file().map_err(fault)?;
         let mut reader = VerifyingBatchReader::new(
             self.expected_segment_contents(at, segment),
@@ -885,7 +885,7 @@ fn file_range_from_position(
     let len = if end - start <= limits.bytes_max {
         end - start
     } else {
-        size_of_whole_batches_within_limit(visible, start, end, limits)?
+        size_within_limit(visible, start, end, limits)?
     };
     let file = (len > 0).then(|| visible.segment.handle_for_file_range(len));
     let file = file.transpose().map_err(|source| ScanError::Io {
@@ -907,7 +907,7 @@ fn file_range_from_position(
 
 /// Returns the total size of as many whole batches as fit in `limits.bytes_max`, counting from the byte position `start`. If
 /// `limits.is_one_batch_due` is set, the first batch is included even if it does not fit.
-fn size_of_whole_batches_within_limit(
+fn size_within_limit(
     visible: VisibleSegment<'_>,
     start: u64,
     end: u64,

@@ -107,10 +107,7 @@ impl CurrentAndOldFiles {
 
     /// Takes one step towards removing an old write-ahead file, the last in `self.old`: syncs a few of the segments whose batches it holds.
     /// Removes the file once all of those segments are synced.
-    fn sync_some_segments_and_try_remove_old_file(
-        &mut self,
-        directory: &Directory,
-    ) -> Result<(), Fault> {
+    fn advance_retirement(&mut self, directory: &Directory) -> Result<(), Fault> {
         let Some(old) = self.old.last_mut() else {
             return Ok(());
         };
@@ -130,7 +127,8 @@ impl CurrentAndOldFiles {
         Ok(())
     }
 
-    fn sync_segments_and_remove_files(&mut self, directory: &Directory) -> Result<(), Fault> {
+    /// Syncs the segments that the write-ahead files cover, and then removes those files.
+    fn retire_all_files(&mut self, directory: &Directory) -> Result<(), Fault> {
         self.close_current();
         // Sync the segments of all write-ahead files before removing any of those files. The segments are then durable even if a removal
         // fails with a temporary error.
@@ -140,7 +138,7 @@ impl CurrentAndOldFiles {
             }
         }
         while !self.old.is_empty() {
-            self.sync_some_segments_and_try_remove_old_file(directory)?;
+            self.advance_retirement(directory)?;
         }
         Ok(())
     }
@@ -157,7 +155,7 @@ pub(crate) fn set_enabled(directory: &Directory, is_allowed: bool) {
 
 /// Copies the unflushed bytes of the `waiting` logs into the write-ahead log, and syncs it once. Returns two lists: the logs whose bytes
 /// are now durable, and the logs that must sync their own segment instead. Call this only on the data directory's I/O thread.
-pub(crate) fn append_unflushed_batches_and_sync(
+pub(crate) fn flush_logs(
     directory: &Directory,
     waiting: Vec<LogAwaitingFlush>,
 ) -> (Vec<LogAwaitingFlush>, Vec<LogAwaitingFlush>) {
@@ -179,7 +177,7 @@ pub(crate) fn append_unflushed_batches_and_sync(
     let (mut taken, mut refused): (Vec<_>, Vec<_>) = waiting
         .into_iter()
         .partition(|(log, unflushed)| current.try_queue_entry(directory, log, unflushed));
-    if let Err(fault) = current.writer.write_and_sync_queued_entries() {
+    if let Err(fault) = current.writer.persist_queued_entries() {
         // Report permanent errors only. After a temporary error, such as a full disk, each log can still sync its own segment.
         if !fault.is_transient() {
             directory.handle_fault(fault);
@@ -246,7 +244,7 @@ pub(crate) fn remove_log_entries_up_to_segment(
     {
         return Ok(());
     }
-    files.sync_segments_and_remove_files(directory)
+    files.retire_all_files(directory)
 }
 
 /// Removes the write-ahead files when the data directory shuts down. Then lowers the partition journal's format version, so that releases
@@ -256,6 +254,6 @@ pub(crate) fn remove_files_at_shutdown(directory: &Directory) -> Result<(), Faul
         .write_ahead
         .files
         .lock()
-        .sync_segments_and_remove_files(directory)?;
+        .retire_all_files(directory)?;
     directory.journal.set_write_ahead_may_exist(false)
 }

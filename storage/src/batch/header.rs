@@ -147,7 +147,7 @@ impl BatchHeader {
     /// # Errors
     /// [`BatchError::Truncated`] if the header is incomplete. Any other error means that the batch is invalid, so more bytes will not help.
     pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
-        let size = Self::read_batch_size_and_check_magic(bytes)?;
+        let size = Self::read_batch_size(bytes)?;
         let truncated = BatchError::Truncated {
             have: bytes.len(),
             need: HEADER_SIZE,
@@ -157,7 +157,7 @@ impl BatchHeader {
     }
 
     /// Checks the length field and the magic byte, and returns the size of the whole batch. Reads only the first 17 bytes.
-    fn read_batch_size_and_check_magic(bytes: &[u8]) -> Result<usize, BatchError> {
+    fn read_batch_size(bytes: &[u8]) -> Result<usize, BatchError> {
         let truncated = BatchError::Truncated {
             have: bytes.len(),
             need: MAGIC_END_POSITION,

@@ -83,7 +83,7 @@ impl<'a> FrameDecoder<'a> {
         };
         let size = u32::from_le_bytes(self.input.array().ok_or_else(unexpected_eof)?);
         if size == 0 {
-            frame.verify_content_size_and_checksum(&mut self.input)?;
+            frame.verify_frame_end(&mut self.input)?;
             self.frame = None;
             return Ok(Some(0));
         }
@@ -110,7 +110,7 @@ impl<'a> FrameDecoder<'a> {
         } else {
             decompress_into_with_dict(data, room, &frame.window).map_err(io::Error::other)?
         };
-        frame.update_size_checksum_and_window(room.get(..written).unwrap_or_default());
+        frame.record_block(room.get(..written).unwrap_or_default());
         if is_direct {
             return Ok(Some(written));
         }
@@ -196,7 +196,7 @@ impl FrameDecodingState {
     }
 
     /// Adds a decompressed block to the frame's size, content checksum and back-reference window.
-    fn update_size_checksum_and_window(&mut self, block: &[u8]) {
+    fn record_block(&mut self, block: &[u8]) {
         self.size += block.len() as u64;
         if self.has_flag(CONTENT_CHECKSUM_FLAG) {
             std::hash::Hasher::write(&mut self.hasher, block);
@@ -208,7 +208,8 @@ impl FrameDecodingState {
         }
     }
 
-    fn verify_content_size_and_checksum(&self, input: &mut Cursor<'_>) -> io::Result<()> {
+    /// Verifies the frame's content size and content checksum.
+    fn verify_frame_end(&self, input: &mut Cursor<'_>) -> io::Result<()> {
         if self.content_size.is_some_and(|size| size != self.size) {
             return Err(invalid_data(
                 "the frame's content does not have the declared size",

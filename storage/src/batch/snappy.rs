@@ -46,12 +46,12 @@ impl XerialEncoder {
     pub(super) fn finish(mut self) -> io::Result<Vec<u8>> {
         let last = std::mem::take(&mut self.input);
         if !last.is_empty() {
-            self.compress_and_append_chunk(&last)?;
+            self.write_chunk(&last)?;
         }
         Ok(self.out)
     }
 
-    fn compress_and_append_chunk(&mut self, chunk: &[u8]) -> io::Result<()> {
+    fn write_chunk(&mut self, chunk: &[u8]) -> io::Result<()> {
         let block = snap::raw::Encoder::new().compress_vec(chunk)?;
         let length = u32::try_from(block.len()).map_err(io::Error::other)?;
         self.out.extend_from_slice(&length.to_be_bytes());
@@ -65,12 +65,12 @@ impl Write for XerialEncoder {
         let room = CHUNK_INPUT_SIZE - self.input.len();
         let (now, _) = bytes.split_at(room.min(bytes.len()));
         if now.len() == CHUNK_INPUT_SIZE {
-            self.compress_and_append_chunk(now)?;
+            self.write_chunk(now)?;
         } else {
             self.input.extend_from_slice(now);
             if self.input.len() == CHUNK_INPUT_SIZE {
                 let chunk = std::mem::take(&mut self.input);
-                self.compress_and_append_chunk(&chunk)?;
+                self.write_chunk(&chunk)?;
             }
         }
         Ok(now.len())
@@ -202,7 +202,7 @@ impl<'a> LargeBlockDecoder<'a> {
         let end = self.read + WINDOW_SIZE - BACK_REFERENCE_LENGTH_MAX;
         while self.left > 0 && self.recent.len() < end {
             if self.literal == 0 {
-                self.decode_literal_or_back_reference()?;
+                self.decode_element()?;
             }
             let now = self.literal.min(end.saturating_sub(self.recent.len()));
             self.recent.extend_from_slice(self.input.bytes(now)?);
@@ -213,7 +213,7 @@ impl<'a> LargeBlockDecoder<'a> {
     }
 
     /// Decodes the next element, which either starts a literal or copies earlier output.
-    fn decode_literal_or_back_reference(&mut self) -> Option<()> {
+    fn decode_element(&mut self) -> Option<()> {
         let [tag] = self.input.array()?;
         let size = usize::from(tag >> 2);
         let (length, offset) = match tag & 3 {

@@ -214,8 +214,7 @@ impl SharedCleanerState {
                 }
             }
         }
-        self.counters
-            .set_dirty_ratio_and_uncleanable_count(max_dirty_ppm, uncleanable);
+        self.counters.set_gauges(max_dirty_ppm, uncleanable);
         // Mark the log as busy. Return `None` if another thread has started to clean it in the meantime.
         best.filter(|best| self.lock().busy.insert((best.dir, best.log.key())))
     }

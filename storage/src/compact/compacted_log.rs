@@ -141,7 +141,8 @@ impl CompactedLog {
         } = &*self.0;
         // The cleaner must wait until the whole compacted part of the log is known to be committed. After a restart, the high watermark may
         // be below the end of the compacted part for a while.
-        let is_stable = || directory.cleaned.get(*key) <= Some(self.0.cleanable_end_offset());
+        let is_stable =
+            || directory.first_dirty_offsets.get(*key) <= Some(self.0.cleanable_end_offset());
         dirtiness.clean_bytes > 0
             && mailbox.tombstone_schedule().is_pass_due(
                 directory.clock.expiry(),
@@ -159,7 +160,7 @@ impl CompactedLog {
         let facts = LogCleaningInputs {
             log_start: view.log_start,
             log_end: view.log_end,
-            checkpoint: directory.cleaned.get(self.0.key),
+            checkpoint: directory.first_dirty_offsets.get(self.0.key),
             stable_end: self.0.cleanable_end_offset(),
             idle_end: self.0.mailbox.forced_compaction_end_offset(),
             now: if config.lag_min.is_zero() {

@@ -79,11 +79,9 @@ pub(super) fn write_compacted_copy(
     log: &LogShared,
     config: &LogConfig,
     group: &SegmentGroup<'_>,
-    (rules, place, control): (
-        &CompactionRules<'_>,
-        &mut StateAcrossSegmentGroups,
-        &mut CompactionIoControl<'_>,
-    ),
+    rules: &CompactionRules<'_>,
+    pass_state: &mut StateAcrossSegmentGroups,
+    control: &mut CompactionIoControl<'_>,
 ) -> Result<Option<CleanedSegment>, CleanError> {
     let mut copy = CompactedSegmentWriter::new(config, group.base_offset());
     if group.members.len() > 1 {
@@ -114,25 +112,25 @@ pub(super) fn write_compacted_copy(
             VerifyingBatchReader::new(expected, file, segment.first_boundary(), control.io_bytes);
         while let Some(batch) = reader.next().map_err(fault)? {
             let header = *batch.header();
-            let is_first_of_epoch = header.leader_epoch() != place.epoch;
-            place.epoch = header.leader_epoch();
+            let is_first_of_epoch = header.leader_epoch() != pass_state.epoch;
+            pass_state.epoch = header.leader_epoch();
             // Two kinds of batch are kept even if they lose all their records. The last batch of the segments being merged makes the copy
             // end where the next segment begins. The first batch of each leader epoch marks that epoch's start offset.
             let is_last = is_last_member && header.next_offset() >= member.end;
             let is_needed = is_first_of_epoch || is_last;
-            let judged = rules.compact_batch(&batch, &mut place.transactions, is_needed);
-            let judged = judged.map_err(|error| batch_error(&header, error))?;
-            place.records_dropped += judged.records_dropped;
-            let expiring = judged.expires.map(|horizon| BatchDeleteHorizon {
+            let compacted = rules.compact_batch(&batch, &mut pass_state.transactions, is_needed);
+            let compacted = compacted.map_err(|error| batch_error(&header, error))?;
+            pass_state.records_dropped += compacted.records_dropped;
+            let expiring = compacted.expires.map(|horizon| BatchDeleteHorizon {
                 horizon,
                 last_offset: header.last_offset(),
             });
-            place.first_expiring = place.first_expiring.into_iter().chain(expiring).min();
-            if copy.file.is_none() && !matches!(judged.kept, RetainedBatchContent::Whole) {
+            pass_state.first_expiring = pass_state.first_expiring.into_iter().chain(expiring).min();
+            if copy.file.is_none() && !matches!(compacted.kept, RetainedBatchContent::Whole) {
                 copy.create_file(log, group, control)?;
                 copy.copy_unchanged_prefix(file, control)?;
             }
-            match judged.kept {
+            match compacted.kept {
                 RetainedBatchContent::Whole => copy.add_batch(batch.bytes(), &header)?,
                 RetainedBatchContent::Changed(bytes) => copy.add_batch(&bytes, &header)?,
                 RetainedBatchContent::Nothing => {}
@@ -140,7 +138,7 @@ pub(super) fn write_compacted_copy(
             if copy.pending.len() >= control.io_bytes {
                 copy.write_buffered_batches(control)?;
             }
-            control.count_and_throttle_read(reader.batch_reader().take_bytes_read())?;
+            control.on_read(reader.batch_reader().take_bytes_read())?;
         }
     }
     copy.finish(group, control)
@@ -218,7 +216,7 @@ impl CompactedSegmentWriter {
                 source: ScanError::Io { position, source },
             })?;
             self.size += count as u64;
-            control.count_and_throttle_read(count as u64)?;
+            control.on_read(count as u64)?;
             self.write_buffered_batches(control)?;
         }
         Ok(())
@@ -242,7 +240,7 @@ impl CompactedSegmentWriter {
             file.sync().map_err(CleanError::from_sync_error)?;
             self.unsynced = 0;
         }
-        control.count_and_throttle_write(count)
+        control.on_write(count)
     }
 
     fn finish(

@@ -37,11 +37,8 @@ impl CleanerCounters {
         self.bytes_written.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_dirty_ratio_and_uncleanable_count(
-        &self,
-        max_dirty_ppm: u32,
-        uncleanable: usize,
-    ) {
+    /// Sets the highest dirty ratio and the number of uncleanable logs.
+    pub(crate) fn set_gauges(&self, max_dirty_ppm: u32, uncleanable: usize) {
         self.max_dirty_ppm
             .store(max_dirty_ppm.into(), Ordering::Relaxed);
         let uncleanable = u64::try_from(uncleanable).unwrap_or(u64::MAX);

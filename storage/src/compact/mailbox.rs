@@ -32,7 +32,7 @@ pub(crate) enum MailboxState {
     #[default]
     Idle,
     /// The cleaner asks to begin a compaction pass.
-    Asked,
+    RoundRequested,
     /// The log's writer allows the compaction pass, and provides a snapshot of the log.
     Begun(Box<CompactionSnapshot>),
     /// The cleaner asks the log's writer to replace some segments with this compacted copy.
@@ -49,7 +49,7 @@ pub(crate) enum MailboxState {
 /// The compaction state of one log, including the slot in which the cleaner and the log's writer exchange requests and answers.
 #[derive(Debug, Default)]
 pub(crate) struct CleanerMailbox {
-    turn: Mutex<MailboxState>,
+    state: Mutex<MailboxState>,
     /// The offset at which compaction failed permanently. The cleaner skips the log for as long as the segment with this offset exists.
     /// For an error without an offset, this is the log end offset at the time of the failure.
     uncleanable_offset: Mutex<Option<Offset>>,
@@ -58,7 +58,7 @@ pub(crate) struct CleanerMailbox {
     /// The cleaner keeps all tombstones and transaction markers at or above this offset, because another replica may still need them.
     /// `None` means that there is no such restriction.
     deletable_end: Mutex<Option<Offset>>,
-    deletes: Mutex<TombstoneRemovalSchedule>,
+    tombstone_schedule: Mutex<TombstoneRemovalSchedule>,
     /// Dirty segments below this offset are compacted regardless of the dirty ratio. The log's writer sets it to the log end offset after
     /// a long time without appends (see `log::idle`). A truncation resets it to zero.
     idle_end: Mutex<Offset>,
@@ -66,37 +66,37 @@ pub(crate) struct CleanerMailbox {
 
 impl CleanerMailbox {
     fn lock(&self) -> MutexGuard<'_, MailboxState> {
-        self.turn.lock()
+        self.state.lock()
     }
 
     /// Posts a request from the cleaner. Returns false, and posts nothing, if the log's writer is still processing an earlier request.
-    pub(super) fn post_request(&self, wish: MailboxState) -> bool {
-        let mut turn = self.lock();
-        let is_free = !matches!(*turn, MailboxState::Swapping);
+    pub(super) fn post_request(&self, request: MailboxState) -> bool {
+        let mut state = self.lock();
+        let is_free = !matches!(*state, MailboxState::Swapping);
         if is_free {
-            *turn = wish;
+            *state = request;
         }
         is_free
     }
 
     /// Removes and returns the log writer's answer to the cleaner's request. Returns `None` if the writer has not answered.
     pub(super) fn take_answer(&self) -> Option<MailboxState> {
-        let mut turn = self.lock();
+        let mut state = self.lock();
         let is_answer = matches!(
-            *turn,
+            *state,
             MailboxState::Begun(_) | MailboxState::Swapped | MailboxState::Refused
         );
-        is_answer.then(|| std::mem::take(&mut *turn))
+        is_answer.then(|| std::mem::take(&mut *state))
     }
 
     /// Withdraws the cleaner's request, unless the log's writer has already taken the request. If the withdrawn request offered a compacted
     /// copy, returns that copy.
     pub(super) fn withdraw_request(&self) -> Option<Box<CleanedSegment>> {
-        let mut turn = self.lock();
-        if matches!(*turn, MailboxState::Swapping) {
+        let mut state = self.lock();
+        if matches!(*state, MailboxState::Swapping) {
             return None;
         }
-        match std::mem::take(&mut *turn) {
+        match std::mem::take(&mut *state) {
             MailboxState::Offered(cleaned) => Some(cleaned),
             _ => None,
         }
@@ -105,9 +105,12 @@ impl CleanerMailbox {
     /// Lets the log's writer take the cleaner's request, if there is one. For either kind of request, the state is then `Swapping` until
     /// the writer calls `post_answer`.
     pub(crate) fn take_request(&self) -> Option<MailboxState> {
-        let mut turn = self.lock();
-        let is_wish = matches!(*turn, MailboxState::Asked | MailboxState::Offered(_));
-        is_wish.then(|| std::mem::replace(&mut *turn, MailboxState::Swapping))
+        let mut state = self.lock();
+        let is_request = matches!(
+            *state,
+            MailboxState::RoundRequested | MailboxState::Offered(_)
+        );
+        is_request.then(|| std::mem::replace(&mut *state, MailboxState::Swapping))
     }
 
     pub(crate) fn post_answer(&self, answer: MailboxState) {
@@ -129,11 +132,11 @@ impl CleanerMailbox {
     }
 
     pub(super) fn tombstone_schedule(&self) -> TombstoneRemovalSchedule {
-        *self.deletes.lock()
+        *self.tombstone_schedule.lock()
     }
 
-    pub(crate) fn set_tombstone_schedule(&self, deletes: TombstoneRemovalSchedule) {
-        *self.deletes.lock() = deletes;
+    pub(crate) fn set_tombstone_schedule(&self, tombstone_schedule: TombstoneRemovalSchedule) {
+        *self.tombstone_schedule.lock() = tombstone_schedule;
     }
 
     pub(crate) fn forced_compaction_end_offset(&self) -> Offset {

@@ -18,7 +18,7 @@ use super::offset_map::{HashKey, OffsetMap};
 use super::range::CleaningRange;
 use super::round_control::{CompactionIoControl, Waiting};
 use super::rules::{CompactionRules, last_batches_of_producers};
-use super::scan::{HeaderAndMarkerScan, fill_offset_map, scan_headers_and_txn_markers};
+use super::scan::{HeaderAndMarkerScan, fill_offset_map, scan_transactions};
 use super::swap::{self, CleanedSegment};
 use super::throttle::Throttle;
 use super::transactions::TxnTracker;
@@ -106,29 +106,25 @@ impl CompactionPass<'_> {
         } else {
             whole
         };
-        let found = scan_headers_and_txn_markers(
-            &view,
-            &range,
-            (stable_end, &mut producers),
-            &mut control,
-        )?;
+        let header_scan =
+            scan_transactions(&view, &range, stable_end, &mut producers, &mut control)?;
         let has_decided_work = if is_for_deletes {
-            found.end == range.end && range.end <= stable_end
+            header_scan.end == range.end && range.end <= stable_end
         } else {
-            found.end > range.first_dirty
+            header_scan.end > range.first_dirty
         };
         if !has_decided_work {
             return Err(CleanError::Aborted);
         }
-        if is_for_deletes && !found.may_have_deletes {
-            return self.save_checkpoint_and_tombstone_schedule(
+        if is_for_deletes && !header_scan.may_have_deletes {
+            return self.save_progress(
                 whole.first_dirty,
                 generation,
                 TombstoneRemovalSchedule::Finished,
                 CleanReport::default(),
             );
         }
-        let map = self.build_offset_map(&view, &range, &found, &mut control)?;
+        let map = self.build_offset_map(&view, &range, &header_scan, &mut control)?;
         let rules = CompactionRules {
             map: &map.0,
             end: map.1,
@@ -136,7 +132,7 @@ impl CompactionPass<'_> {
             expiry: directory.clock.expiry(),
             delete_retention: compaction.delete_retention,
             deletable_end: shared.mailbox.tombstone_removal_end_offset(),
-            last_expired: found.last_expired,
+            last_expired: header_scan.last_expired,
             producers: &producers,
             records_bytes_max: compaction.records_bytes_max,
         };
@@ -144,8 +140,8 @@ impl CompactionPass<'_> {
         // `view` references all segments. Drop it now, so that a segment's disk space can be freed once the segment has been replaced.
         drop(view);
         let (report, deletes) =
-            self.compact_segment_groups(work, &config, (&rules, &found), &mut control)?;
-        self.save_checkpoint_and_tombstone_schedule(
+            self.compact_segment_groups(work, &config, &rules, &header_scan, &mut control)?;
+        self.save_progress(
             rules.end.max(whole.first_dirty),
             generation,
             deletes,
@@ -158,7 +154,7 @@ impl CompactionPass<'_> {
         &self,
         waiting: &mut dyn Waiting,
     ) -> Result<Box<CompactionSnapshot>, CleanError> {
-        match self.send_to_log_writer_and_await_answer(MailboxState::Asked, waiting)? {
+        match self.call_log_writer(MailboxState::RoundRequested, waiting)? {
             MailboxState::Begun(start) => Ok(start),
             _ => Err(CleanError::Aborted),
         }
@@ -168,17 +164,17 @@ impl CompactionPass<'_> {
         &self,
         view: &LogView,
         range: &CleaningRange,
-        found: &HeaderAndMarkerScan,
+        header_scan: &HeaderAndMarkerScan,
         control: &mut CompactionIoControl<'_>,
     ) -> Result<(OffsetMap, Offset), CleanError> {
         let tools = self.tools;
         let mut map = OffsetMap::new(
             tools.map_bytes,
             tools.map_load_percent,
-            found.dirty_records,
+            header_scan.dirty_records,
             tools.hash_key,
         );
-        let end = fill_offset_map(view, range, found, &mut map, control)?;
+        let end = fill_offset_map(view, range, header_scan, &mut map, control)?;
         Ok((map, end))
     }
 
@@ -186,7 +182,8 @@ impl CompactionPass<'_> {
         &self,
         work: SegmentsToCopy,
         config: &LogConfig,
-        (rules, found): (&CompactionRules<'_>, &HeaderAndMarkerScan),
+        rules: &CompactionRules<'_>,
+        header_scan: &HeaderAndMarkerScan,
         control: &mut CompactionIoControl<'_>,
     ) -> Result<(CleanReport, TombstoneRemovalSchedule), CleanError> {
         let SegmentsToCopy {
@@ -195,8 +192,8 @@ impl CompactionPass<'_> {
             epochs,
         } = work;
         let mut originals = originals.into_iter();
-        let mut place = StateAcrossSegmentGroups {
-            transactions: TxnTracker::new(&found.aborted, Offset::ZERO),
+        let mut pass_state = StateAcrossSegmentGroups {
+            transactions: TxnTracker::new(&header_scan.aborted, Offset::ZERO),
             epoch: None,
             records_dropped: 0,
             first_expiring: None,
@@ -213,7 +210,7 @@ impl CompactionPass<'_> {
                 epochs: &epochs,
             };
             report.segments_after += 1;
-            match write_compacted_copy(&self.log.0, config, &own, (rules, &mut place, control)) {
+            match write_compacted_copy(&self.log.0, config, &own, rules, &mut pass_state, control) {
                 Ok(Some(cleaned)) => {
                     report.bytes_after += cleaned.size;
                     self.install_compacted_copy(cleaned, control)?;
@@ -228,9 +225,9 @@ impl CompactionPass<'_> {
             // belongs on the cleaner's thread, and not on the thread that appends to the log.
             drop(own);
         }
-        report.records_dropped = place.records_dropped;
+        report.records_dropped = pass_state.records_dropped;
         let deletes = TombstoneRemovalSchedule::after_compaction_pass(
-            place.first_expiring,
+            pass_state.first_expiring,
             rules.now,
             rules.delete_retention,
         );
@@ -249,10 +246,8 @@ impl CompactionPass<'_> {
             .inspect_err(|_| self.discard_copy(base))?;
         // If this call fails, do not delete the compacted copy here, because the log's writer may still be installing it.
         // The call deletes the copy itself if it manages to withdraw its request to the writer.
-        let answer = self.send_to_log_writer_and_await_answer(
-            MailboxState::Offered(Box::new(cleaned)),
-            control.waiting,
-        )?;
+        let answer =
+            self.call_log_writer(MailboxState::Offered(Box::new(cleaned)), control.waiting)?;
         if matches!(answer, MailboxState::Swapped) {
             return Ok(());
         }
@@ -267,14 +262,15 @@ impl CompactionPass<'_> {
         }
     }
 
-    fn send_to_log_writer_and_await_answer(
+    /// Sends `request` to the log's writer, and waits for the answer.
+    fn call_log_writer(
         &self,
-        wish: MailboxState,
+        request: MailboxState,
         waiting: &mut dyn Waiting,
     ) -> Result<MailboxState, CleanError> {
         let shared = &*self.log.0;
         let directory = &*shared.directory;
-        if !shared.mailbox.post_request(wish) {
+        if !shared.mailbox.post_request(request) {
             return Err(CleanError::Aborted);
         }
         directory
@@ -296,7 +292,8 @@ impl CompactionPass<'_> {
         }
     }
 
-    fn save_checkpoint_and_tombstone_schedule(
+    /// Saves the cleaner's checkpoint and the schedule for removing tombstones.
+    fn save_progress(
         &self,
         end: Offset,
         generation: u64,
@@ -307,13 +304,16 @@ impl CompactionPass<'_> {
         let is_same = || shared.view.load().generation == generation && !shared.is_closed();
         if !shared
             .directory
-            .cleaned
+            .first_dirty_offsets
             .set_offset_if_valid(shared.key, end, is_same)
         {
             return Err(CleanError::Aborted);
         }
         shared.mailbox.set_tombstone_schedule(deletes);
-        shared.directory.cleaned.write(&shared.directory)?;
+        shared
+            .directory
+            .first_dirty_offsets
+            .write(&shared.directory)?;
         Ok(CleanReport {
             first_dirty: end,
             ..report

@@ -30,10 +30,11 @@ pub(super) struct CompactionIoControl<'a> {
 impl CompactionIoControl<'_> {
     /// Fails with `Aborted` if the log was truncated or closed, its directory is offline, or the cleaner is stopping.
     pub(super) fn check_not_aborted(&mut self) -> Result<(), CleanError> {
-        self.sleep_and_check_not_aborted(Duration::ZERO)
+        self.pause(Duration::ZERO)
     }
 
-    fn sleep_and_check_not_aborted(&mut self, wait: Duration) -> Result<(), CleanError> {
+    /// Sleeps for `wait`, and then fails if the round must be aborted.
+    fn pause(&mut self, wait: Duration) -> Result<(), CleanError> {
         let is_wanted = self.waiting.pass(wait);
         let is_same = self.log.view.load().generation == self.generation;
         if is_wanted && is_same && !self.log.is_closed() && !self.log.directory.is_offline() {
@@ -56,12 +57,14 @@ impl CompactionIoControl<'_> {
         Ok(())
     }
 
-    pub(super) fn count_and_throttle_read(&mut self, bytes: u64) -> Result<(), CleanError> {
+    /// Counts and throttles a read.
+    pub(super) fn on_read(&mut self, bytes: u64) -> Result<(), CleanError> {
         self.counters.count_bytes_read(bytes);
         self.throttle_io(bytes)
     }
 
-    pub(super) fn count_and_throttle_write(&mut self, bytes: u64) -> Result<(), CleanError> {
+    /// Counts and throttles a write.
+    pub(super) fn on_write(&mut self, bytes: u64) -> Result<(), CleanError> {
         self.counters.count_bytes_written(bytes);
         self.throttle_io(bytes)
     }
@@ -76,7 +79,7 @@ impl CompactionIoControl<'_> {
             CleanupDelayKind::Round,
             Some(Holdup::Round { advanced_at: now }),
         );
-        let wait = self.throttle.record_bytes_and_get_delay(bytes, now);
-        self.sleep_and_check_not_aborted(wait)
+        let wait = self.throttle.delay_after(bytes, now);
+        self.pause(wait)
     }
 }

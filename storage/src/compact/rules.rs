@@ -65,7 +65,7 @@ pub(crate) type LastBatchesByProducer = BTreeMap<ProducerId, LastProducerBatches
 
 pub(super) fn last_batches_of_producers(producers: &ProducerStates) -> LastBatchesByProducer {
     let last = |entry: &ProducerEntry| LastProducerBatches {
-        // `scan_headers_and_txn_markers` fills in the last offset of the producer's data later, from the batch headers.
+        // `scan_transactions` fills in the last offset of the producer's data later, from the batch headers.
         data: None,
         marker: entry.epoch().filter(|_| entry.last_batch().is_none()),
     };
@@ -182,8 +182,7 @@ impl CompactionRules<'_> {
         Ok(BatchCompactionResult {
             kept,
             records_dropped: 0,
-            expires: (is_unneeded && !is_needed)
-                .then(|| self.existing_or_new_delete_horizon(header)),
+            expires: (is_unneeded && !is_needed).then(|| self.effective_delete_horizon(header)),
         })
     }
 
@@ -224,7 +223,7 @@ impl CompactionRules<'_> {
         Ok(BatchCompactionResult {
             kept,
             records_dropped,
-            expires: has_tombstone.then(|| self.existing_or_new_delete_horizon(header)),
+            expires: has_tombstone.then(|| self.effective_delete_horizon(header)),
         })
     }
 
@@ -267,7 +266,7 @@ impl CompactionRules<'_> {
         })
     }
 
-    fn existing_or_new_delete_horizon(&self, header: &BatchHeader) -> WallMillis {
+    fn effective_delete_horizon(&self, header: &BatchHeader) -> WallMillis {
         header
             .delete_horizon()
             .unwrap_or_else(|| self.new_delete_horizon())

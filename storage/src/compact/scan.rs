@@ -35,10 +35,11 @@ pub(super) struct HeaderAndMarkerScan {
 /// passes `stable_end`, because later batches may still be truncated.
 ///
 /// For each producer in `producers`, also stores the offset of its last data record before the end of `range`.
-pub(super) fn scan_headers_and_txn_markers(
+pub(super) fn scan_transactions(
     view: &LogView,
     range: &CleaningRange,
-    (stable_end, producers): (Offset, &mut LastBatchesByProducer),
+    stable_end: Offset,
+    producers: &mut LastBatchesByProducer,
     control: &mut CompactionIoControl<'_>,
 ) -> Result<HeaderAndMarkerScan, CleanError> {
     let mut transactions = AbortedTxnCollector::default();
@@ -91,10 +92,10 @@ pub(super) fn scan_headers_and_txn_markers(
                     dirty_records = dirty_records.saturating_add(records);
                 }
             }
-            control.count_and_throttle_read(reader.batch_reader().take_bytes_read())?;
+            control.on_read(reader.batch_reader().take_bytes_read())?;
         }
         reader.verify_last_batch_offsets().map_err(fault)?;
-        control.count_and_throttle_read(reader.batch_reader().take_bytes_read())?;
+        control.on_read(reader.batch_reader().take_bytes_read())?;
     }
     let end = transactions.first_open_txn_offset();
     let end = end.map_or(range.end, |open| open.min(range.end));
@@ -160,7 +161,7 @@ pub(super) fn fill_offset_map(
                     }
                 }
             }
-            control.count_and_throttle_read(reader.batch_reader().take_bytes_read())?;
+            control.on_read(reader.batch_reader().take_bytes_read())?;
         }
     }
     Ok(found.end)

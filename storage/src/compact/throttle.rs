@@ -30,7 +30,7 @@ impl Throttle {
     }
 
     /// Accounts for `bytes` of I/O, and returns how long to wait before the next read or write.
-    pub(crate) fn record_bytes_and_get_delay(&mut self, bytes: u64, now: MonoMillis) -> Duration {
+    pub(crate) fn delay_after(&mut self, bytes: u64, now: MonoMillis) -> Duration {
         let Some(rate) = self.rate else {
             return Duration::ZERO;
         };
@@ -48,25 +48,19 @@ mod tests {
     fn the_rate_is_enforced_with_a_burst_of_half_a_second() {
         let at = MonoMillis::from_millis;
         let mut throttle = Throttle::new(Some(1000), at(0));
+        assert_eq!(throttle.delay_after(100, at(0)), Duration::from_millis(100));
         assert_eq!(
-            throttle.record_bytes_and_get_delay(100, at(0)),
-            Duration::from_millis(100)
-        );
-        assert_eq!(
-            throttle.record_bytes_and_get_delay(100, at(100)),
+            throttle.delay_after(100, at(100)),
             Duration::from_millis(100)
         );
         // Even after an idle minute, only 500 bytes (half a second at this rate) pass without a pause.
+        assert_eq!(throttle.delay_after(500, at(60_000)), Duration::ZERO);
         assert_eq!(
-            throttle.record_bytes_and_get_delay(500, at(60_000)),
-            Duration::ZERO
-        );
-        assert_eq!(
-            throttle.record_bytes_and_get_delay(1000, at(60_000)),
+            throttle.delay_after(1000, at(60_000)),
             Duration::from_secs(1)
         );
         assert_eq!(
-            Throttle::new(None, at(0)).record_bytes_and_get_delay(u64::MAX, at(0)),
+            Throttle::new(None, at(0)).delay_after(u64::MAX, at(0)),
             Duration::ZERO
         );
     }

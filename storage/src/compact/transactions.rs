@@ -70,7 +70,7 @@ impl AbortedTxnCollector {
 #[derive(Clone, Debug)]
 pub(crate) struct TxnTracker {
     /// The aborted transactions whose first batch the scan has not reached yet, in offset order.
-    coming: VecDeque<AbortedTxn>,
+    upcoming_aborted: VecDeque<AbortedTxn>,
     /// The producers that have an aborted transaction whose start the scan has reached, but not yet its abort marker. The value says
     /// whether the scan has seen a data batch of that transaction.
     aborted: BTreeMap<ProducerId, bool>,
@@ -82,9 +82,9 @@ impl TxnTracker {
     /// Creates a tracker for a scan that begins at offset `from`. Transactions that were aborted before `from` are left out, because the
     /// scan would never see the markers that end them.
     pub(crate) fn new(aborted: &[AbortedTxn], from: Offset) -> Self {
-        let coming = aborted.iter().filter(|txn| txn.marker >= from);
+        let upcoming_aborted = aborted.iter().filter(|txn| txn.marker >= from);
         Self {
-            coming: coming.copied().collect(),
+            upcoming_aborted: upcoming_aborted.copied().collect(),
             aborted: BTreeMap::new(),
             committed: BTreeSet::new(),
         }
@@ -92,7 +92,7 @@ impl TxnTracker {
 
     /// Advances past a data batch. Returns true if the batch belongs to an aborted transaction.
     pub(crate) fn observe_data_batch(&mut self, header: &BatchHeader) -> bool {
-        self.track_aborted_txns_started_by_offset(header.last_offset());
+        self.advance_to(header.last_offset());
         let Some(producer) = header
             .producer_id()
             .filter(|_| header.attributes().is_transactional())
@@ -116,7 +116,7 @@ impl TxnTracker {
         header: &BatchHeader,
         marker: Option<EndTxnMarker>,
     ) -> bool {
-        self.track_aborted_txns_started_by_offset(header.last_offset());
+        self.advance_to(header.last_offset());
         let Some(producer) = header.producer_id() else {
             return false;
         };
@@ -129,10 +129,15 @@ impl TxnTracker {
         }
     }
 
-    fn track_aborted_txns_started_by_offset(&mut self, offset: Offset) {
-        while let Some(next) = self.coming.front().filter(|txn| txn.first_offset <= offset) {
+    /// Starts tracking the aborted transactions that begin at or before `offset`.
+    fn advance_to(&mut self, offset: Offset) {
+        while let Some(next) = self
+            .upcoming_aborted
+            .front()
+            .filter(|txn| txn.first_offset <= offset)
+        {
             self.aborted.entry(next.producer).or_insert(false);
-            self.coming.pop_front();
+            self.upcoming_aborted.pop_front();
         }
     }
 }

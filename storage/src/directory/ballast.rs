@@ -81,7 +81,7 @@ fn create_space_reserve_file(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> 
 
 /// Called when the disk is full. Frees space by deleting the reserve file, which is kept for that purpose. Then polls until the disk has
 /// enough room to recreate the file and to accept appends again.
-pub(super) fn release_reserve_and_poll_for_space(directory: &Arc<Directory>) {
+pub(super) fn on_disk_full(directory: &Arc<Directory>) {
     if directory.is_offline() || !directory.is_full() {
         return;
     }
@@ -93,7 +93,7 @@ pub(super) fn release_reserve_and_poll_for_space(directory: &Arc<Directory>) {
         directory.clear_disk_full_flag();
         return;
     }
-    directory.run_after(FREE_SPACE_POLL_INTERVAL, release_reserve_and_poll_for_space);
+    directory.run_after(FREE_SPACE_POLL_INTERVAL, on_disk_full);
 }
 
 pub(crate) fn delete_space_reserve_file(directory: &Directory) {

@@ -21,7 +21,7 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 type LogKeys = BTreeSet<LogKey>;
 
 #[derive(Debug)]
-pub(crate) struct LogsWithPossibleDataLoss {
+pub(crate) struct LogsInDoubt {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     keys: Mutex<LogKeys>,
@@ -33,7 +33,7 @@ pub(crate) struct LogsWithPossibleDataLoss {
     stored: Mutex<Option<Vec<u8>>>,
 }
 
-impl LogsWithPossibleDataLoss {
+impl LogsInDoubt {
     pub(crate) fn new(fs: Arc<dyn Fs>, dir: &Path) -> Self {
         Self {
             fs,
@@ -65,7 +65,7 @@ impl LogsWithPossibleDataLoss {
 
     /// Records that the logs in `keys` may have lost synced records. If the `logs-in-doubt` file is in use, also writes and syncs
     /// that file.
-    pub(crate) fn mark_possible_data_loss(
+    pub(crate) fn mark_in_doubt(
         &self,
         keys: impl IntoIterator<Item = LogKey>,
     ) -> Result<(), Fault> {

@@ -79,10 +79,10 @@ fn try_flush_group_via_write_ahead_log(
     directory: &Directory,
     group: Vec<LogAwaitingFlush>,
 ) -> Vec<Arc<LogShared>> {
-    let (taken, refused) = write_ahead::append_unflushed_batches_and_sync(directory, group);
+    let (taken, refused) = write_ahead::flush_logs(directory, group);
     sync_journal_if_logs_newly_dirty(directory, taken.iter().map(|(log, _)| &**log));
     for (log, unflushed) in taken {
-        finish_flush_and_send_event(directory, &log, || log.finish_write_ahead_flush(&unflushed));
+        complete_flush(directory, &log, || log.finish_write_ahead_flush(&unflushed));
     }
     refused.into_iter().map(|(log, _)| log).collect()
 }
@@ -173,7 +173,7 @@ fn flush_logs_together(
     }
     sync_journal_if_logs_newly_dirty(directory, synced.iter().map(|(log, _)| &**log));
     for (log, view) in synced {
-        finish_flush_and_send_event(directory, &log, || {
+        complete_flush(directory, &log, || {
             // The records are durable even if `finish_flush` fails. The journal then keeps an older recovery point, so recovery scans more.
             if let Err(error) = log.finish_flush(&view, is_settling) {
                 directory.handle_fault(Fault::from_io_error(error));
@@ -195,7 +195,7 @@ fn sync_journal_if_logs_newly_dirty<'a>(
 }
 
 /// Sends `FlushFailed` if the directory is offline. Otherwise calls `finish` to advance the log's flushed offset, and sends `Flushed`.
-fn finish_flush_and_send_event(directory: &Directory, log: &LogShared, finish: impl FnOnce()) {
+fn complete_flush(directory: &Directory, log: &LogShared, finish: impl FnOnce()) {
     if directory.is_offline() {
         directory.events.partition(log.key, LogEvent::FlushFailed);
         return;

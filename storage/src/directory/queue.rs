@@ -67,7 +67,7 @@ pub(crate) struct Queue {
 #[derive(Default)]
 struct QueueState {
     flushes: Vec<Arc<LogShared>>,
-    unhurried: VecDeque<Arc<LogShared>>,
+    low_priority_flushes: VecDeque<Arc<LogShared>>,
     jobs: VecDeque<QueuedJob>,
     timers: BTreeMap<(MonoMillis, u64), TimerAction>,
     timers_set: u64,
@@ -148,7 +148,7 @@ impl Queue {
     /// Queues a low-priority flush of the log. Use it instead of [`Queue::push_flush`] if no client is waiting for the flush.
     pub(crate) fn push_low_priority_flush(&self, log: Arc<LogShared>) {
         let mut state = self.lock();
-        state.unhurried.push_back(log);
+        state.low_priority_flushes.push_back(log);
         self.wake_io_thread_for_deadline(state, MonoMillis::ZERO);
     }
 
@@ -230,10 +230,11 @@ impl QueueState {
     }
 
     fn take_flushes(&mut self, now: MonoMillis) -> Option<Work> {
-        let unhurried = std::iter::from_fn(|| self.unhurried.pop_front());
-        let unhurried = unhurried.filter(|log| log.promote_low_priority_flush());
+        let low_priority_flushes = std::iter::from_fn(|| self.low_priority_flushes.pop_front());
+        let low_priority_flushes =
+            low_priority_flushes.filter(|log| log.promote_low_priority_flush());
         self.flushes
-            .extend(unhurried.take(LOW_PRIORITY_FLUSHES_AT_ONCE_MAX));
+            .extend(low_priority_flushes.take(LOW_PRIORITY_FLUSHES_AT_ONCE_MAX));
         if self.flushes.is_empty() {
             return None;
         }

@@ -41,12 +41,12 @@ pub fn watch_reads_of_this_thread() {
 #[derive(Debug)]
 pub(crate) struct WatchedFs {
     inner: Arc<dyn Fs>,
-    watcher: DiskFailureDetector,
+    detector: DiskFailureDetector,
 }
 
 #[derive(Clone, Debug)]
 struct DiskFailureDetector {
-    watch: Arc<FsCallTracker>,
+    call_tracker: Arc<FsCallTracker>,
     health: Arc<Health>,
     clock: Arc<dyn Clock>,
 }
@@ -66,7 +66,7 @@ impl DiskFailureDetector {
         let allowance =
             Duration::from_millis(bytes / SLOW_DISK_BYTES_PER_MS).min(HANG_DETECTION_DELAY_MAX);
         let due = self.clock.mono().saturating_add(allowance);
-        self.go_offline_on_disk_error(self.watch.track_call(due, call))
+        self.go_offline_on_disk_error(self.call_tracker.track_call(due, call))
     }
 
     fn go_offline_on_disk_error<T>(&self, result: io::Result<T>) -> io::Result<T> {
@@ -79,28 +79,29 @@ struct WatchedFile {
     inner: Arc<dyn File>,
     /// Bytes written since the last sync began.
     unsynced: AtomicU64,
-    watcher: DiskFailureDetector,
+    detector: DiskFailureDetector,
 }
 
 impl WatchedFs {
     pub(crate) fn new(
         inner: Arc<dyn Fs>,
-        (watch, health): (Arc<FsCallTracker>, Arc<Health>),
+        call_tracker: Arc<FsCallTracker>,
+        health: Arc<Health>,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let watcher = DiskFailureDetector {
-            watch,
+        let detector = DiskFailureDetector {
+            call_tracker,
             health,
             clock,
         };
-        Self { inner, watcher }
+        Self { inner, detector }
     }
 
     fn wrap_file(&self, inner: Arc<dyn File>) -> Arc<dyn File> {
         Arc::new(WatchedFile {
             inner,
             unsynced: AtomicU64::new(0),
-            watcher: self.watcher.clone(),
+            detector: self.detector.clone(),
         })
     }
 }
@@ -110,16 +111,16 @@ impl File for WatchedFile {
         if DETECTS_HUNG_READS.get() {
             let read = || self.inner.read_at(buf, position);
             return self
-                .watcher
+                .detector
                 .run_with_delayed_hang_detection(ASSUMED_READ_BACKLOG_BYTES, read);
         }
-        self.watcher
+        self.detector
             .go_offline_on_disk_error(self.inner.read_at(buf, position))
     }
 
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let written = self
-            .watcher
+            .detector
             .go_offline_on_disk_error(self.inner.write_at(bufs, position))?;
         self.unsynced.fetch_add(written as u64, Ordering::Relaxed);
         Ok(written)
@@ -127,7 +128,7 @@ impl File for WatchedFile {
 
     fn sync(&self) -> io::Result<()> {
         let bytes = self.unsynced.swap(0, Ordering::Relaxed);
-        self.watcher
+        self.detector
             .run_with_delayed_hang_detection(bytes, || self.inner.sync())
     }
 
@@ -135,22 +136,22 @@ impl File for WatchedFile {
         // Give this call as much time as a `sync` before the disk is considered hung, because `start_sync` also blocks while the disk's
         // queue is full.
         let bytes = self.unsynced.load(Ordering::Relaxed);
-        self.watcher
+        self.detector
             .run_with_delayed_hang_detection(bytes, || self.inner.start_sync())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.watcher
+        self.detector
             .run_with_hang_detection(|| self.inner.set_len(len))
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        self.watcher
+        self.detector
             .run_with_hang_detection(|| self.inner.allocate(len))
     }
 
     fn stat(&self) -> io::Result<FileStat> {
-        self.watcher.go_offline_on_disk_error(self.inner.stat())
+        self.detector.go_offline_on_disk_error(self.inner.stat())
     }
 
     fn set_modified(&self, modified: WallMillis) -> io::Result<()> {
@@ -165,50 +166,50 @@ impl File for WatchedFile {
 impl Fs for WatchedFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         Ok(self.wrap_file(
-            self.watcher
+            self.detector
                 .run_with_hang_detection(|| self.inner.open(path, mode))?,
         ))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        self.watcher
+        self.detector
             .run_with_hang_detection(|| self.inner.list(dir))
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        self.watcher
+        self.detector
             .run_with_hang_detection(|| self.inner.create_dir(dir))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.watcher
+        self.detector
             .run_with_hang_detection(|| self.inner.rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.watcher
+        self.detector
             .run_with_hang_detection(|| self.inner.remove(path))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.watcher
+        self.detector
             .run_with_hang_detection(|| self.inner.sync_dir(dir))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         Ok(self.wrap_file(
-            self.watcher
+            self.detector
                 .run_with_hang_detection(|| self.inner.lock(path))?,
         ))
     }
 
     fn space(&self, dir: &Path) -> io::Result<Space> {
-        self.watcher
+        self.detector
             .run_with_hang_detection(|| self.inner.space(dir))
     }
 
     fn reserved(&self, dir: &Path) -> io::Result<u64> {
-        self.watcher
+        self.detector
             .run_with_hang_detection(|| self.inner.reserved(dir))
     }
 }

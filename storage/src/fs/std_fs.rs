@@ -155,7 +155,7 @@ impl Fs for StdFs {
             .create(true)
             .truncate(false)
             .open(path)?;
-        lock_with_fcntl_and_flock(&file)?;
+        lock_file(&file)?;
         Ok(Arc::new(StdFile(file)))
     }
 
@@ -175,7 +175,7 @@ impl Fs for StdFs {
 }
 
 /// Locks a file with `flock` and, where possible, also with `fcntl`. The `fcntl` lock keeps out a Kafka broker, which does not use `flock`.
-fn lock_with_fcntl_and_flock(file: &fs::File) -> io::Result<()> {
+fn lock_file(file: &fs::File) -> io::Result<()> {
     let locked = rustix::fs::fcntl_lock(file, FlockOperation::NonBlockingLockExclusive);
     // Fail only if another process holds the lock. Any other error is taken to mean that the file system does not support `fcntl` locks.
     // In that case no other process can hold such a lock.

@@ -211,7 +211,7 @@ impl RestoredLog {
             self.abort_open_transactions(epoch)?;
         }
         if let Some(active) = self.active.take() {
-            self.expire_producers_and_seal_segment(active)?;
+            self.finish_segment(active)?;
         }
         self.new
             .map(|new| new.finish(&self.options.topic, Offset::MAX, self.replay))
@@ -232,7 +232,7 @@ impl RestoredLog {
         let mut active = match self.active.take() {
             Some(active) if self.batch_fits_segment(&active, header) => active,
             Some(full) => {
-                self.expire_producers_and_seal_segment(full)?;
+                self.finish_segment(full)?;
                 self.begin_segment(header)?
             }
             None => {
@@ -287,7 +287,8 @@ impl RestoredLog {
         })
     }
 
-    fn expire_producers_and_seal_segment(&mut self, active: ActiveSegment) -> io::Result<()> {
+    /// Expires idle producers, and seals the segment.
+    fn finish_segment(&mut self, active: ActiveSegment) -> io::Result<()> {
         self.expire_producers();
         self.seal_segment(active)
     }

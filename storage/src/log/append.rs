@@ -89,7 +89,7 @@ pub enum PrepareError {
     StaleEpoch {
         /// The latest leader epoch in the log.
         last: LeaderEpoch,
-        /// The leader epoch of the rejected append.
+        /// The leader epoch of the refused append.
         found: LeaderEpoch,
     },
     /// The bytes are not a well-formed batch.
@@ -323,7 +323,7 @@ impl PartitionLog {
         }
     }
 
-    /// Rejects a batch that is larger than a segment, or that cannot be written together with the batches already in `group`.
+    /// Refuses a batch that is larger than a segment, or that cannot be written together with the batches already in `group`.
     ///
     /// This check runs before validation, which modifies the batch's buffer. The header `claimed` may therefore hold wrong values. At
     /// worst, they defer the batch to the next group, where it is validated.
@@ -388,21 +388,22 @@ impl PartitionLog {
         let base = segment.base();
         let position = self.active.size;
         if let Some(now) = segment.home().monotonic_now() {
-            self.active
-                .written
-                .record_write(&segment.trust, position, self.bounds.log_end, now);
+            self.active.written.record_write(
+                &segment.verification_cache,
+                position,
+                self.bounds.log_end,
+                now,
+            );
         }
-        let result = self
-            .begin_write_and_open_segment(&segment)
-            .and_then(|file| {
-                let written = write_slices_at(&*file, slices, position);
-                if written.is_err() && file.set_len(position).is_err() {
-                    // Part of the failed write may remain in the file, where it could be mistaken for a later append. So stop appending.
-                    self.phase = WriterPhase::Failed;
-                }
-                segment.mark_unsynced();
-                written
-            });
+        let result = self.prepare_write(&segment).and_then(|file| {
+            let written = write_slices_at(&*file, slices, position);
+            if written.is_err() && file.set_len(position).is_err() {
+                // Part of the failed write may remain in the file, where it could be mistaken for a later append. So stop appending.
+                self.phase = WriterPhase::Failed;
+            }
+            segment.mark_unsynced();
+            written
+        });
         result.map_err(|source| {
             // Publish the view even though the write failed. The log counts each write when it begins, and treats it as in progress until
             // a view has the same count. Until then, the log cannot be marked clean in the partition journal.
@@ -427,7 +428,8 @@ impl PartitionLog {
         })
     }
 
-    fn begin_write_and_open_segment(
+    /// Registers the start of a write, and opens or creates the segment's file.
+    fn prepare_write(
         &mut self,
         segment: &Arc<crate::segment::Segment>,
     ) -> io::Result<Arc<dyn File>> {
@@ -504,7 +506,7 @@ impl PartitionLog {
     ) -> Committed {
         let log_end = self.bounds.log_end;
         self.publish_view();
-        self.count_append_and_maybe_flush(log_end.since(first_offset).unwrap_or(0), bytes);
+        self.on_appended(log_end.since(first_offset).unwrap_or(0), bytes);
         Committed {
             first_offset,
             log_end,

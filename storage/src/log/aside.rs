@@ -49,7 +49,8 @@ pub(crate) fn rename_segment(
 pub(crate) fn copy_segment_tail(
     home: &SegmentDir,
     file: &dyn File,
-    (position, base): (u64, Offset),
+    position: u64,
+    base: Offset,
     now: WallMillis,
 ) -> Result<(), Fault> {
     let end = file.stat().map_err(Fault::from_io_error)?.len;

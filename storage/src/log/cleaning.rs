@@ -1,8 +1,8 @@
 //! The log writer's part in compaction. The writer approves each round (pass) of the cleaner. The cleaner writes a compacted copy of some
 //! segments, and the writer replaces those segments with the copy.
 //!
-//! - The writer rejects the copy if the original segments are no longer consecutive segments of the log.
-//! - It also rejects the copy if the log was truncated during the round. The truncation may have removed the newer records that allowed the
+//! - The writer refuses the copy if the original segments are no longer consecutive segments of the log.
+//! - It also refuses the copy if the log was truncated during the round. The truncation may have removed the newer records that allowed the
 //!   cleaner to drop older records.
 //! - Invariant S5: bytes that a reader may be using never change. The cleaner removes obsolete records, and the rest keep their offsets.
 
@@ -23,7 +23,7 @@ impl PartitionLog {
     /// were replaced. Call this after [`LogEvent::CleanerWaits`](crate::LogEvent).
     pub fn serve_cleaner(&mut self) -> bool {
         match self.shared.mailbox.take_request() {
-            Some(MailboxState::Asked) => {
+            Some(MailboxState::RoundRequested) => {
                 let answer = self
                     .take_compaction_snapshot()
                     .map_or(MailboxState::Refused, MailboxState::Begun);
@@ -68,7 +68,7 @@ impl PartitionLog {
     }
 
     /// Replaces the original segments with their compacted copy in memory, and queues the job that swaps the files. Returns false if the
-    /// copy is rejected.
+    /// copy is refused.
     fn swap_in_cleaned_copy(&mut self, cleaned: CleanedSegment) -> bool {
         let Some(at) = self
             .first_replaced_segment_index(&cleaned)
@@ -164,12 +164,14 @@ impl PartitionLog {
             .mailbox
             .set_forced_compaction_end_offset(Offset::ZERO);
         let directory = &self.shared.directory;
-        if directory.cleaned.get(self.shared.key) > Some(end) {
+        if directory.first_dirty_offsets.get(self.shared.key) > Some(end) {
             self.shared
                 .mailbox
                 .set_tombstone_schedule(TombstoneRemovalSchedule::Unknown);
         }
-        directory.cleaned.cap_offset_at(self.shared.key, end);
+        directory
+            .first_dirty_offsets
+            .cap_offset_at(self.shared.key, end);
     }
 
     /// Whether the files of a cleaned segment are being swapped in. Retention and truncation must not remove files meanwhile.

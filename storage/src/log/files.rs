@@ -290,7 +290,7 @@ fn read_snapshot(
     let stat = file.stat()?;
     let received = producer_last_seen_range(home, stat.modified, expiry);
     let source = SequentialReader::new(&*file);
-    ProducerStates::read_snapshot((source, stat.len), offset, received, now, expiry)
+    ProducerStates::read_snapshot(source, stat.len, offset, received, now, expiry)
 }
 
 /// A producer expires `expiry` after it was last seen. For producers that are loaded from a file, the last-seen time comes from a batch
@@ -356,7 +356,7 @@ fn replay_batches(
             ));
             continue;
         }
-        let fault = |source| visible.report_and_convert_error(source);
+        let fault = |source| visible.on_scan_error(source);
         let file = visible.file().map_err(fault)?;
         let stat = file.stat().map_err(|source| {
             fault(ScanError::Io {
@@ -383,9 +383,7 @@ fn replay_batches(
             }
             if !header.attributes().is_control() {
                 producers.replay_data(header);
-            } else if let Err(error) =
-                Transactions::replay_batch_and_index_abort(aborted, producers, &batch)
-            {
+            } else if let Err(error) = Transactions::replay_txn_batch(aborted, producers, &batch) {
                 tracing::error!(dir = %visible.segment.home().dir.display(), %error, "cannot read \
                     a transaction marker, so its transaction stays open");
             }
@@ -404,7 +402,7 @@ impl PartitionLog {
     pub(crate) fn close(mut self) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let result = write_ahead::remove_log_entries(&shared.directory, shared.key)
-            .and_then(|()| shared.run_and_recreate_dir_if_missing(|| self.persist_before_close()));
+            .and_then(|()| shared.run_on_files(|| self.persist_before_close()));
         // Stop the log's pending I/O jobs even if closing failed. They must not touch the files any more, because the log may be reopened.
         self.stop_background_io();
         result

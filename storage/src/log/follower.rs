@@ -1,9 +1,9 @@
 //! Appends fetched batches on a follower, keeping the offsets and leader epochs that the leader assigned.
 //!
-//! - A follower does not repeat the leader's validation. It rejects only a batch that would corrupt the log, such as one with a wrong CRC,
+//! - A follower does not repeat the leader's validation. It refuses only a batch that would corrupt the log, such as one with a wrong CRC,
 //!   or with offsets or an epoch out of order.
 //! - The log can roll between any two batches, so the fetched records may be larger than a segment.
-//! - The batches before a rejected one stay in the log, and the next fetch continues after them.
+//! - The batches before a refused one stay in the log, and the next fetch continues after them.
 
 use std::io::IoSlice;
 use std::sync::Weak;

@@ -21,7 +21,7 @@ impl LogConfig {
 impl PartitionLog {
     /// If the log is idle, rolls a non-empty active segment and lets the cleaner compact up to the log end.
     /// Does nothing while too many of the log's I/O jobs are pending.
-    pub(super) fn roll_and_allow_cleaning_if_idle(&mut self, now: WallMillis) {
+    pub(super) fn allow_cleaning_if_idle(&mut self, now: WallMillis) {
         let confirmed = now.min(self.shared.directory.clock.confirmed());
         let is_idle = matches!(self.idle_cleaning_deadline(), Ok(Some(due)) if due <= confirmed);
         if !is_idle || self.is_backlogged() {
@@ -41,7 +41,11 @@ impl PartitionLog {
         if !self.config.compaction.is_enabled {
             return Ok(None);
         }
-        let cleaned = self.shared.directory.cleaned.get(self.shared.key);
+        let cleaned = self
+            .shared
+            .directory
+            .first_dirty_offsets
+            .get(self.shared.key);
         let handed_over = self
             .shared
             .mailbox

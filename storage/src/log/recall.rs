@@ -1,7 +1,7 @@
 //! Reloads a producer's recent batches from the log. Recognizing a retry needs the producer's last five batches, but a producer snapshot
 //! stores only the last one.
 //!
-//! The batches are reloaded on demand, when the producer's new batch would otherwise be rejected as out of order.
+//! The batches are reloaded on demand, when the producer's new batch would otherwise be refused as out of order.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -70,8 +70,8 @@ impl<'a> ReverseBatchHeaderIter<'a> {
             self.offsets.end = self.offsets.start;
             return Ok(());
         };
-        let headers = read_headers_up_to(segment, last)
-            .map_err(|error| segment.report_and_convert_error(error))?;
+        let headers =
+            read_headers_up_to(segment, last).map_err(|error| segment.on_scan_error(error))?;
         self.offsets.end = match headers.front() {
             Some(first) => first.base_offset(),
             None => segment.base().min(last),

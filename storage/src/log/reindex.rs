@@ -36,9 +36,7 @@ fn rebuild_bad_indexes(directory: &Arc<Directory>, log: &Arc<LogShared>) {
         let index = empty_index(segment.base(), &log.config().segment);
         let written = match build_segment_index(view.expected_segment_contents(at, visible), index)
         {
-            Ok(index) => log.run_and_recreate_dir_if_missing(|| {
-                write_index_files(&log.home, segment.base(), &index)
-            }),
+            Ok(index) => log.run_on_files(|| write_index_files(&log.home, segment.base(), &index)),
             Err(ScanError::Io { source, .. }) if crate::directory::is_transient_error(&source) => {
                 Err(Fault::from_io_error(source))
             }

@@ -148,7 +148,7 @@ impl PartitionLog {
             return Removed::default();
         }
         self.roll_if_compaction_overdue(now);
-        self.roll_and_allow_cleaning_if_idle(now);
+        self.allow_cleaning_if_idle(now);
         let view = self.shared.view.load_full();
         let expiry = now.min(self.shared.directory.clock.confirmed());
         let due = plan_segment_deletions(limits, &view, expiry, high_watermark);
@@ -348,9 +348,7 @@ fn remove_segment_files(
     if directory.is_offline() || log.is_closed() {
         return;
     }
-    match log.run_and_recreate_dir_if_missing(|| {
-        persist_log_start_and_rename_files(directory, log, &removed)
-    }) {
+    match log.run_on_files(|| commit_segment_removal(directory, log, &removed)) {
         Ok(()) => files::delete_segments_later(directory, &log.home, removed, delay),
         Err(fault) => {
             if fault.is_transient() {
@@ -365,7 +363,7 @@ fn remove_segment_files(
 
 /// Makes the new log start durable, and then renames the files of the removed segments to `.deleted`.
 /// In the opposite order, a crash could restore the old log start without its segments.
-fn persist_log_start_and_rename_files(
+fn commit_segment_removal(
     directory: &Directory,
     log: &LogShared,
     removed: &[RemovedSegment],

@@ -91,9 +91,9 @@ impl PartitionLog {
         now: WallMillis,
     ) -> (Arc<Segment>, ActiveSegmentState) {
         let base = self.bounds.log_end;
-        let mut growing = ActiveSegmentState::new(base, &self.config.segment);
-        growing.created = Some(now);
-        let old = std::mem::replace(&mut self.active, growing);
+        let mut segment_state = ActiveSegmentState::new(base, &self.config.segment);
+        segment_state.created = Some(now);
+        let old = std::mem::replace(&mut self.active, segment_state);
         let home = Arc::clone(&self.shared.home);
         (Arc::new(Segment::new_unsealed(base, home, None)), old)
     }
@@ -114,19 +114,19 @@ impl PartitionLog {
     pub(super) fn seal_segment(
         &self,
         segment: &Arc<Segment>,
-        mut growing: ActiveSegmentState,
+        mut segment_state: ActiveSegmentState,
         snapshot_job: SnapshotJob,
     ) {
-        if let Err(error) = growing.index.close() {
+        if let Err(error) = segment_state.index.close() {
             // This can fail only if batches were indexed out of order. The index is only a cache, so the log continues.
             tracing::error!(log = %self.shared.key, %error, "could not finish the index of a \
                 segment; no records are affected, but please report this as a bug");
         }
-        segment.seal(growing.size, &growing.index);
+        segment.seal(segment_state.size, &segment_state.index);
         let sealed = SealJob {
             is_retry: false,
             segment: Arc::clone(segment),
-            index: growing.index,
+            index: segment_state.index,
             snapshot_job,
         };
         self.shared
@@ -151,7 +151,7 @@ impl SealJob {
         {
             return;
         }
-        match log.run_and_recreate_dir_if_missing(|| self.write_files(log)) {
+        match log.run_on_files(|| self.write_files(log)) {
             Ok(()) => {
                 self.segment.drop_in_memory_index();
                 // The sync lets the recovery point advance to the next segment's base offset.

@@ -76,7 +76,7 @@ impl TruncatedTail {
     fn shorten_file(&self) -> Result<(), Fault> {
         match self.file.truncate_to_size(self.size) {
             Err(Fault::Call(error) | Fault::OutOfResources(error))
-                if self.segment.detect_and_report_missing_file(&error) =>
+                if self.segment.detect_missing_file(&error) =>
             {
                 Ok(())
             }
@@ -217,7 +217,7 @@ impl LogShared {
         self.is_closed.store(true, Ordering::Release);
         // Remove the log from the directory's list of compacted logs now. Otherwise the entry would stay forever if no cleaner runs.
         self.directory.unregister_from_cleaner(self.key);
-        self.directory.holdups.remove_log(self.key);
+        self.directory.cleanup_delays.remove_log(self.key);
         // A queued job may keep `self` alive for a while. Clear these lists now, so that their file descriptors are closed.
         self.tails.lock().clear();
         self.removed_unsynced.lock().clear();
@@ -455,14 +455,14 @@ impl LogShared {
 
     /// Syncs the segments, leader epochs and directory entries of `view`. Call this only on the I/O thread or one of its helper threads.
     pub(crate) fn sync(&self, view: &LogView) -> Result<(), Fault> {
-        self.run_and_recreate_dir_if_missing(|| self.sync_files(view))
+        self.run_on_files(|| self.sync_files(view))
     }
 
     /// Runs `work` on the log's files. Call this only on the I/O thread or one of its helper threads.
     ///
     /// If `work` fails because another process has deleted the partition's directory, this method recreates the directory, flags every
     /// segment for repair and runs `work` again. It does not simply return the error, which could take the whole data directory offline.
-    pub(crate) fn run_and_recreate_dir_if_missing(
+    pub(crate) fn run_on_files(
         &self,
         mut work: impl FnMut() -> Result<(), Fault>,
     ) -> Result<(), Fault> {

@@ -3,7 +3,7 @@
 //! - A snapshot holds all producers, so it can be large. A segment roll may therefore skip a large snapshot until the log has grown
 //!   by several times the snapshot's size. Snapshots thus take a fraction of the log's space, and the replay after a crash stays
 //!   bounded.
-//! - The latest skipped snapshot stays in memory (`owed`). It is written before any record after the newest snapshot on disk is
+//! - The latest skipped snapshot stays in memory (`postponed`). It is written before any record after the newest snapshot on disk is
 //!   deleted from the start of the log, because a replay could no longer recover the producer of that record.
 //! - A compacted log does not skip snapshots. A replay from an old snapshot could miss a transaction marker that the cleaner has removed.
 //! - The thread that appends to the log only clones the producer state. The I/O thread encodes it.
@@ -37,7 +37,7 @@ impl Snapshot {
     }
 }
 
-/// Tracks the log's last written producer snapshot, and holds a newer one (`owed`) whose write has been postponed.
+/// Tracks the log's last written producer snapshot, and holds a newer one (`postponed`) whose write has been postponed.
 #[derive(Debug)]
 pub(super) struct SnapshotTracker {
     /// The offset from which a rebuild of the producer state would replay the log. Normally the last written snapshot has this offset.
@@ -45,33 +45,33 @@ pub(super) struct SnapshotTracker {
     /// The total size of the segments that were sealed since the last producer snapshot. `None` means that the size is unknown, in which
     /// case the next segment roll writes a snapshot.
     bytes_since_snapshot: Option<u64>,
-    owed: Option<Box<Snapshot>>,
+    postponed: Option<Box<Snapshot>>,
 }
 
 impl SnapshotTracker {
     /// Creates the tracker for a log whose producer state, `producers`, has just been rebuilt. `written` is the offset from which the log
     /// was replayed for that rebuild.
     pub(super) fn new(view: &LogView, producers: &ProducerStates, written: Offset) -> Self {
-        let is_owed = written < view.active_base() && !producers.is_empty();
+        let is_postponed = written < view.active_base() && !producers.is_empty();
         Self {
             written,
             bytes_since_snapshot: None,
-            owed: is_owed.then(|| Box::new(Snapshot::of(producers, view.log_end))),
+            postponed: is_postponed.then(|| Box::new(Snapshot::of(producers, view.log_end))),
         }
     }
 
-    /// Expires idle producers in the snapshot whose write has been postponed (`owed`), if there is one. That snapshot would otherwise keep
+    /// Expires idle producers in the snapshot whose write has been postponed (`postponed`), if there is one. That snapshot would otherwise keep
     /// them in memory.
     pub(super) fn expire_idle_producers(&mut self, now: WallMillis, expiration: Duration) {
-        if let Some(owed) = &mut self.owed {
-            owed.producers.remove_some_expired(now, expiration);
+        if let Some(postponed) = &mut self.postponed {
+            postponed.producers.remove_some_expired(now, expiration);
         }
     }
 
     pub(super) fn producer_last_seen_lower_bound(&self) -> WallMillis {
-        let owed = self.owed.as_ref();
-        owed.map_or(WallMillis::MAX, |owed| {
-            owed.producers.idle_since_lower_bound()
+        let postponed = self.postponed.as_ref();
+        postponed.map_or(WallMillis::MAX, |postponed| {
+            postponed.producers.idle_since_lower_bound()
         })
     }
 }
@@ -118,22 +118,23 @@ impl PartitionLog {
     /// sealed.
     pub(super) fn build_snapshot_job_for_roll(&mut self, view: LogView) -> SnapshotJob {
         let size = self.producers.snapshot_size();
-        let cheap_rolls = &self.shared.directory.cheap_rolls;
+        let roll_write_policy = &self.shared.directory.roll_write_policy;
         let has_usable_snapshot = self.snapshots.written >= self.bounds.log_start;
-        let may_leave_out = cheap_rolls.may_skip_full_file_write(size <= SMALL_SNAPSHOT_BYTES_MAX)
+        let may_leave_out = roll_write_policy
+            .may_skip_full_file_write(size <= SMALL_SNAPSHOT_BYTES_MAX)
             && has_usable_snapshot
             && !self.config.compaction.is_enabled;
         let snapshots = &mut self.snapshots;
         let bytes_since_snapshot = snapshots
             .bytes_since_snapshot
             .map(|it| it + view.active.size);
-        let outdated = snapshots.owed.take();
+        let outdated = snapshots.postponed.take();
         let mut snapshot = Some(Box::new(Snapshot::of(&self.producers, view.log_end)));
         if may_leave_out
             && bytes_since_snapshot
                 .is_some_and(|bytes| bytes / LOG_GROWTH_TO_SNAPSHOT_SIZE_RATIO < size)
         {
-            snapshots.owed = snapshot.take();
+            snapshots.postponed = snapshot.take();
             snapshots.bytes_since_snapshot = bytes_since_snapshot;
         } else {
             snapshots.written = view.log_end;
@@ -160,14 +161,18 @@ impl PartitionLog {
 
     /// Queues the write of the postponed producer snapshot, if any. A snapshot below `log_start` is useless and is not written.
     pub(super) fn post_postponed_snapshot(&mut self, log_start: Offset) {
-        let Some(owed) = self.snapshots.owed.take_if(|it| it.offset >= log_start) else {
+        let Some(postponed) = self
+            .snapshots
+            .postponed
+            .take_if(|it| it.offset >= log_start)
+        else {
             return;
         };
-        self.snapshots.written = owed.offset;
+        self.snapshots.written = postponed.offset;
         self.snapshots.bytes_since_snapshot = Some(0);
         let snapshot_job = SnapshotJob {
             view: self.build_view(),
-            snapshot: Some(owed),
+            snapshot: Some(postponed),
             _outdated: None,
         };
         self.shared.post_job(move |directory, log| {
@@ -181,7 +186,7 @@ impl PartitionLog {
                 let synced = log.home.fs.sync_dir(&log.home.dir);
                 synced.map_err(Fault::from_sync_dir_error)
             };
-            if let Err(fault) = log.run_and_recreate_dir_if_missing(write_durably) {
+            if let Err(fault) = log.run_on_files(write_durably) {
                 directory.handle_fault(fault);
             }
         });

@@ -84,7 +84,7 @@ impl Transactions {
     }
 
     /// Applies a batch to `producers`. If the batch aborts a transaction, also adds that transaction to `aborted`.
-    pub(crate) fn replay_batch_and_index_abort(
+    pub(crate) fn replay_txn_batch(
         aborted: &mut AbortedTxnIndex,
         producers: &mut ProducerStates,
         batch: &BatchView<'_>,
@@ -108,7 +108,7 @@ impl Transactions {
         producers: &mut ProducerStates,
         batch: &BatchView<'_>,
     ) -> Result<(), ReplayError> {
-        let completed = Self::replay_batch_and_index_abort(&mut self.aborted, producers, batch)?;
+        let completed = Self::replay_txn_batch(&mut self.aborted, producers, batch)?;
         self.ending.extend(completed);
         Ok(())
     }

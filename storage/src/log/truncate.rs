@@ -187,7 +187,7 @@ impl PartitionLog {
             .segments
             .get(if cut.is_some() { at + 1 } else { at }..)
             .unwrap_or_default();
-        self.publish_truncation((new_end, new_end), kept, removed, cut, (now, sets_aside))?;
+        self.publish_truncation(new_end, new_end, kept, removed, cut, now, sets_aside)?;
         Ok(new_end)
     }
 
@@ -224,7 +224,7 @@ impl PartitionLog {
         let removed = Arc::clone(&self.segments);
         let epochs = std::mem::take(&mut self.epochs);
         let log_start = std::mem::replace(&mut self.bounds.log_start, start);
-        self.publish_truncation((base, start), Vec::new(), &removed, None, (now, sets_aside))
+        self.publish_truncation(base, start, Vec::new(), &removed, None, now, sets_aside)
             .map_err(|error| {
                 self.epochs = epochs;
                 self.bounds.log_start = log_start;
@@ -299,11 +299,13 @@ impl PartitionLog {
     /// The truncated log ends at `end`. It consists of the `kept` segments and a new active segment with the base offset `base`.
     fn publish_truncation(
         &mut self,
-        (base, end): (Offset, Offset),
+        base: Offset,
+        end: Offset,
         kept: Vec<Arc<Segment>>,
         removed: &[Arc<Segment>],
         mut cut: Option<TruncatedSegment>,
-        (now, sets_aside): (WallMillis, bool),
+        now: WallMillis,
+        sets_aside: bool,
     ) -> Result<(), TruncateError> {
         if let Some(cut) = &mut cut {
             // The entries are a prefix of a valid index, so they ascend and closing the index cannot fail.
@@ -391,13 +393,13 @@ fn find_truncation_point(
         16 << 10,
     );
     loop {
-        let place = reader.next_boundary();
+        let boundary = reader.next_boundary();
         if reader
             .next()?
             .is_none_or(|batch| batch.header().last_offset() >= target)
         {
             reader.verify_last_batch_offsets()?;
-            return Ok((place.position(), place.offset()));
+            return Ok((boundary.position(), boundary.offset()));
         }
     }
 }
@@ -501,10 +503,10 @@ impl TruncationJob {
         let mut bases: Vec<_> = self.removed.iter().map(RemovedSegment::base).collect();
         if let Some(cut) = cut.filter(|_| !bases.contains(&self.view.log_end)) {
             match cut.segment.file() {
-                Err(error) if cut.segment.detect_and_report_missing_file(&error) => {}
+                Err(error) if cut.segment.detect_missing_file(&error) => {}
                 file => {
                     let file = file.map_err(Fault::from_io_error)?;
-                    aside::copy_segment_tail(home, file, (cut.size, self.view.log_end), self.now)?;
+                    aside::copy_segment_tail(home, file, cut.size, self.view.log_end, self.now)?;
                     bases.push(self.view.log_end);
                 }
             }
@@ -553,7 +555,7 @@ impl TruncationJob {
         let view = &self.view;
         files::ensure_sole_segment_has_file(&log.home, view.segments.len(), view.active_base())?;
         log.write_epoch_checkpoint_if_changed(view)?;
-        directory.cleaned.write(directory)?;
+        directory.first_dirty_offsets.write(directory)?;
         log.home
             .fs
             .sync_dir(&log.home.dir)

@@ -105,7 +105,7 @@ impl LogDir {
         }));
         let dir = self.note_future(key, &state.topic)?;
         let home = SegmentDir::new(Arc::clone(&to.fs), dir);
-        home.checksums.enable_appends(&to.cheap_rolls);
+        home.checksums.enable_appends(&to.roll_write_policy);
         let text = partition_metadata::encode(key.log);
         let path = home.dir.join(partition_metadata::FILE);
         replace_file_atomically(&*to.fs, &path, text.as_bytes())
@@ -223,7 +223,7 @@ impl FutureLog {
         };
         let before = copied.size;
         let result = if copied.size < size {
-            self.copy_and_sync_segment_bytes(segment, &mut copied, size, pace)
+            self.copy_segment_bytes(segment, &mut copied, size, pace)
         } else {
             Ok(())
         };
@@ -262,7 +262,7 @@ impl FutureLog {
     }
 
     /// Copies a segment up to the position `size`, and syncs the copy. May skip a segment that was deleted or replaced meanwhile.
-    fn copy_and_sync_segment_bytes(
+    fn copy_segment_bytes(
         &self,
         segment: &Segment,
         copied: &mut SegmentCopyProgress,
@@ -398,7 +398,7 @@ impl FutureLog {
             synced.map_err(Fault::from_sync_dir_error)
         });
         result.map_err(|fault| report_fault(&self.to, fault))?;
-        self.rename_and_add_to_journal(state, view)
+        self.commit_move(state, view)
     }
 
     /// Removes files of segments that the log no longer has.
@@ -421,7 +421,8 @@ impl FutureLog {
         Ok(())
     }
 
-    fn rename_and_add_to_journal(&self, state: LogState, view: &LogView) -> Result<(), MoveError> {
+    /// Gives the copy a regular log's name, and adds it to the target directory's journal.
+    fn commit_move(&self, state: LogState, view: &LogView) -> Result<(), MoveError> {
         let to = &self.to;
         if to.is_offline() {
             return Err(MoveError::Offline);
@@ -430,10 +431,10 @@ impl FutureLog {
         // yet. Sync it now. Otherwise a crash could bring the old record back, and recovery would apply its log end offset to the copy.
         let synced = to.journal.sync_removals();
         synced.map_err(|error| report_fault(to, Fault::Sync(error)))?;
-        // If the source log is marked as possibly missing records, mark the copy too. This must precede the rename, because after a crash
+        // If the source log is in doubt, mark the copy too. This must precede the rename, because after a crash
         // the renamed copy would be used as the log.
         if self.from.doubts.contains(self.key) {
-            let marked = to.doubts.mark_possible_data_loss([self.key]);
+            let marked = to.doubts.mark_in_doubt([self.key]);
             marked.map_err(|fault| report_fault(to, fault))?;
         }
         let path = to
@@ -467,10 +468,11 @@ impl FutureLog {
         }
         let synced = to.journal.sync();
         synced.map_err(|error| report_fault(to, Fault::Sync(error)))?;
-        if let Some(end) = self.from.cleaned.get(self.key) {
-            to.cleaned.set_offset_if_valid(self.key, end, || true);
+        if let Some(end) = self.from.first_dirty_offsets.get(self.key) {
+            to.first_dirty_offsets
+                .set_offset_if_valid(self.key, end, || true);
             // Ignore a temporary error. The cleaner writes its checkpoint again later, and a lost checkpoint only repeats some cleaning.
-            if let Err(fault) = to.cleaned.write(to)
+            if let Err(fault) = to.first_dirty_offsets.write(to)
                 && report_fault(to, fault) == MoveError::Offline
             {
                 return Err(MoveError::Offline);

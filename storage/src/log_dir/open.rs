@@ -322,19 +322,19 @@ fn load_with_recovery(
     let mut state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
     // A closed log can still be marked dirty, for example if it was closed with an I/O retry pending. Recover it as after a crash.
     if state.is_dirty {
-        state = recover_log(directory, catalog, (key, config), &[])?;
+        state = recover_log(directory, catalog, key, config, &[])?;
     }
     let name = names::log_dir_name(&state.topic, key.partition);
     let mut tried = BTreeSet::new();
     loop {
         // Build a new context for each attempt, so that it reads the checksums that recovery has just written.
-        let site = LogContext::new(directory, key, &name, Arc::clone(config));
-        let error = match recovery::load(&site, &state) {
+        let context = LogContext::new(directory, key, &name, Arc::clone(config));
+        let error = match recovery::load(&context, &state) {
             Ok(Some(found)) => {
                 // The files match the journal, so cancel any pending warning that this log has lost records. Otherwise the log's next
                 // recovery scan would issue the warning, with the wrong offset if the log has grown by then.
                 directory.doubts.take_loss_warning(key);
-                return Ok((site, state, found));
+                return Ok((context, state, found));
             }
             Ok(None) => OpenError::Io {
                 source: io::ErrorKind::InvalidData.into(),
@@ -348,7 +348,7 @@ fn load_with_recovery(
         }
         tracing::warn!(%key, "a log is not as it was closed, because a segment has changed or is \
             corrupt; scanning it to recover the intact records");
-        state = recover_log(directory, catalog, (key, config), suspect.as_slice())?;
+        state = recover_log(directory, catalog, key, config, suspect.as_slice())?;
     }
 }
 
@@ -368,17 +368,24 @@ pub(super) fn load_partition_log(
 /// `LogJob::work`, which may change only its own log's subdirectory.
 fn build_partition_log(
     directory: &Arc<Directory>,
-    (site, state, mut found): LoadedLogWithContext,
+    loaded: LoadedLogWithContext,
 ) -> Result<PartitionLog, OpenError> {
-    let (key, config) = (site.key, &site.config);
+    let (context, state, mut found) = loaded;
+    let (key, config) = (context.key, &context.config);
     // The `.aside` files preserve damaged segments and truncated records. Keep them while the log has missing offsets (holes), because
     // they may hold the last copy of those records.
     if found.view().holes().next().is_none() {
-        aside::schedule_deletion(directory, &site.home, std::mem::take(&mut found.set_aside));
+        aside::schedule_deletion(
+            directory,
+            &context.home,
+            std::mem::take(&mut found.set_aside),
+        );
     }
     // A crash during a truncation can leave the cleaner's checkpoint above the log end. Correct it now, before the log grows past it.
-    directory.cleaned.cap_offset_at(key, found.log_end);
-    directory.cleaned.write(directory)?;
+    directory
+        .first_dirty_offsets
+        .cap_offset_at(key, found.log_end);
+    directory.first_dirty_offsets.write(directory)?;
     let opened = InitialState {
         view: found.view(),
         written_epochs: Arc::new(found.written_epochs.clone()),
@@ -390,7 +397,7 @@ fn build_partition_log(
     let shared = LogShared::new(
         key,
         state.topic,
-        Arc::clone(&site.home),
+        Arc::clone(&context.home),
         Arc::clone(directory),
         opened,
     );

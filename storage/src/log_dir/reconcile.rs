@@ -66,7 +66,7 @@ pub(super) fn reconcile_journal(
                 && !(is_torn && dir_has_other_topic_id(directory, &entry.name, keys))
         };
         if !keys.is_some_and(is_trusted) {
-            rebuild_journal_record(directory, &entry.name, keys, (&checkpoints, was_clean))?;
+            rebuild_journal_record(directory, &entry.name, keys, &checkpoints, was_clean)?;
         }
     }
     let all = || journal.logs().into_iter().map(|(key, _)| key);
@@ -74,7 +74,7 @@ pub(super) fn reconcile_journal(
     if outdated.is_some() {
         directory
             .doubts
-            .mark_possible_data_loss(all())
+            .mark_in_doubt(all())
             .map_err(Fault::into_source)?;
         journal.compact().map_err(Fault::into_source)?;
     }
@@ -93,7 +93,7 @@ fn logs_by_dir_name(directory: &Directory) -> BTreeMap<String, BTreeSet<LogKey>>
     known
 }
 
-/// Updates the journal for log directories whose rename was not recorded because of a crash. Returns true if it found such a directory.
+/// Updates the journal for logs' subdirectories whose rename was not recorded because of a crash. Returns true if it found such a directory.
 fn add_unrecorded_renames_to_journal(
     directory: &Directory,
     entries: &[DirEntry],
@@ -146,7 +146,8 @@ fn rebuild_journal_record(
     directory: &Arc<Directory>,
     name: &str,
     keys: Option<&BTreeSet<LogKey>>,
-    (checkpoints, was_clean): (&Checkpoints, bool),
+    checkpoints: &Checkpoints,
+    was_clean: bool,
 ) -> io::Result<()> {
     let Some((topic, partition)) = names::parse_log_dir_name(name) else {
         return Ok(());

@@ -24,11 +24,11 @@ use crate::write_ahead;
 
 /// After a recovery scan finds that a log may have lost its last records, `uncertain_ends` reports the log for this long. A time limit
 /// is needed because no later event can show that nothing was lost.
-const POSSIBLE_LOSS_REPORT_DURATION: Duration = Duration::from_hours(24);
+const DOUBT_REPORT_DURATION: Duration = Duration::from_hours(24);
 
 /// Records that a log may have lost its last records, even synced ones. `offset` is the log end that the recovery scan found.
 #[derive(Debug)]
-pub(super) struct LogEndAfterPossibleLoss {
+pub(super) struct LogEndInDoubt {
     offset: Offset,
     found_at: MonoMillis,
 }
@@ -69,7 +69,7 @@ impl LogDir {
     pub fn uncertain_ends(&self) -> Vec<(LogKey, Offset)> {
         let now = self.directory.now();
         let mut ends = self.catalog.uncertain_ends.lock();
-        ends.retain(|_, end| now.since(end.found_at) < POSSIBLE_LOSS_REPORT_DURATION);
+        ends.retain(|_, end| now.since(end.found_at) < DOUBT_REPORT_DURATION);
         ends.iter().map(|(key, end)| (*key, end.offset)).collect()
     }
 
@@ -150,7 +150,7 @@ fn run_recovery_scan(
     if directory.journal.state(key).is_none() || catalog.is_being_removed(key) || !is_unrecovered {
         return;
     }
-    let (status, event) = match recover_log(directory, catalog, (key, config), &[]) {
+    let (status, event) = match recover_log(directory, catalog, key, config, &[]) {
         Ok(LogState { log_end, .. }) => (LogStatus::Closed, LogEvent::Recovered { log_end }),
         Err(error) if error.is_passing() => {
             tracing::warn!(%key, error = &error as &dyn std::error::Error, "could not recover a log, and will retry");
@@ -187,7 +187,7 @@ fn report_pending_loss_warning(
         offset = state.log_end.get(),
         "this replica may lack records that it had from this offset on, because a write was unfinished or a file was damaged"
     );
-    let end = LogEndAfterPossibleLoss {
+    let end = LogEndInDoubt {
         offset: state.log_end,
         found_at: directory.now(),
     };
@@ -219,18 +219,19 @@ pub(super) fn schedule_recovery_scan(
 pub(super) fn recover_log(
     directory: &Arc<Directory>,
     catalog: &Catalog,
-    (key, config): (LogKey, &SharedLogConfig),
+    key: LogKey,
+    config: &SharedLogConfig,
     suspects: &[Offset],
 ) -> Result<LogState, OpenError> {
     // Remove this log's entries from the write-ahead log. It can still have entries if a temporary error prevented a clean close.
     write_ahead::remove_log_entries(directory, key)?;
     let state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
     let name = names::log_dir_name(&state.topic, key.partition);
-    let site = LogContext::new(directory, key, &name, Arc::clone(config));
+    let context = LogContext::new(directory, key, &name, Arc::clone(config));
     let RecoveredLog {
         state,
         was_salvaged,
-    } = recovery::recover(&site, &state, suspects)?;
+    } = recovery::recover(&context, &state, suspects)?;
     if was_salvaged {
         catalog.lock_salvaged_logs().insert(key);
     }

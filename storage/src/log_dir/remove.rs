@@ -105,7 +105,7 @@ impl LogDir {
             done,
         };
         // Use `push_exclusive_job`, which ignores the queue's size limit. The job takes ownership of `log`, so the caller could not retry a
-        // rejected job.
+        // refused job.
         self.directory
             .queue
             .push_exclusive_job(Box::new(move |directory| {
@@ -195,9 +195,9 @@ impl LogRemovalJob {
         };
         write_ahead::remove_log_entries(directory, self.key)?;
         // The cleaner's checkpoint lists logs by name. Remove this log's entry first, so that a new log of that name cannot inherit it.
-        directory.cleaned.forget(self.key);
-        directory.cleaned.write(directory)?;
-        directory.holdups.remove_log(self.key);
+        directory.first_dirty_offsets.forget(self.key);
+        directory.first_dirty_offsets.write(directory)?;
+        directory.cleanup_delays.remove_log(self.key);
         let to = names::suffixed_dir_name(&state.topic, self.key, names::DELETE_SUFFIX);
         let to = directory.path.join(to);
         if !self.is_renamed {

@@ -116,8 +116,8 @@ fn try_rename_log(
         return Ok(true);
     }
     // Remove this log from the cleaner's checkpoint, which lists logs by name. A new log with the old name must not inherit the entry.
-    directory.cleaned.forget(key);
-    directory.cleaned.write(directory)?;
+    directory.first_dirty_offsets.forget(key);
+    directory.first_dirty_offsets.write(directory)?;
     // The new name may have belonged to a log that has been removed. Sync the journal to make that removal durable. Otherwise, a power
     // failure could bring back the removed log's journal entry.
     directory.journal.sync().map_err(Fault::Sync)?;

@@ -204,22 +204,24 @@ impl RepairJob {
             .state(self.key)
             .ok_or(OpenError::Unknown)?;
         let name = names::log_dir_name(&state.topic, self.key.partition);
-        let site = LogContext::new(directory, self.key, &name, Arc::clone(&self.config));
+        let context = LogContext::new(directory, self.key, &name, Arc::clone(&self.config));
         for patch in &self.patches {
             // Make the cleaner compact the repaired offsets again. The repair may bring back records that this replica had compacted away.
             directory
-                .cleaned
+                .first_dirty_offsets
                 .cap_offset_at(self.key, patch.start_offset());
-            directory.cleaned.write(directory)?;
-            patch.apply(&site)?;
+            directory.first_dirty_offsets.write(directory)?;
+            patch.apply(&context)?;
         }
         let (mut suspects, is_dirty) = (self.suspects.clone(), state.is_dirty);
         if let Some(log_start) = self.start.filter(|start| *start < state.log_start) {
-            if prepare_to_lower_log_start(&site.home, log_start)? {
+            if prepare_to_lower_log_start(&context.home, log_start)? {
                 suspects.push(log_start);
             }
-            directory.cleaned.cap_offset_at(self.key, log_start);
-            directory.cleaned.write(directory)?;
+            directory
+                .first_dirty_offsets
+                .cap_offset_at(self.key, log_start);
+            directory.first_dirty_offsets.write(directory)?;
             let earlier = LogState {
                 log_start,
                 is_dirty: true,
@@ -232,12 +234,7 @@ impl RepairJob {
             directory.journal.sync().map_err(Fault::Sync)?;
         }
         if is_dirty || !suspects.is_empty() {
-            recover_log(
-                directory,
-                &self.catalog,
-                (self.key, &self.config),
-                &suspects,
-            )?;
+            recover_log(directory, &self.catalog, self.key, &self.config, &suspects)?;
         }
         Ok(())
     }

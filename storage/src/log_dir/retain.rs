@@ -128,7 +128,7 @@ fn queue_next_retention_check(
                 return;
             };
             drop(line);
-            run_retention_check(directory, &catalog, (key, config), needs_leader);
+            run_retention_check(directory, &catalog, key, config, needs_leader);
             queue_next_retention_check(directory, &catalog, &waiting);
         }));
 }
@@ -136,7 +136,8 @@ fn queue_next_retention_check(
 fn run_retention_check(
     directory: &Arc<Directory>,
     catalog: &Catalog,
-    (key, config): (LogKey, SharedLogConfig),
+    key: LogKey,
+    config: SharedLogConfig,
     needs_leader: NeedsLeader,
 ) {
     // The log may have been opened or removed since the check was queued.
@@ -168,8 +169,8 @@ fn delete_expired_segments(
     config: &SharedLogConfig,
 ) -> Result<Option<WallMillis>, OpenError> {
     let name = names::log_dir_name(&state.topic, key.partition);
-    let site = LogContext::new(directory, key, &name, Arc::clone(config));
-    let found = match recovery::load_segments(&site, state) {
+    let context = LogContext::new(directory, key, &name, Arc::clone(config));
+    let found = match recovery::load_segments(&context, state) {
         Ok(Some(found)) => found,
         Err(error) if error.damaged_segment_base_offset().is_none() => return Err(error),
         // The files are damaged or do not match the journal. Have the caller open the log, which recovers it.
@@ -196,18 +197,22 @@ fn delete_expired_segments(
             .put(key, shortened)
             .map_err(Fault::from_io_error)?;
         directory.journal.sync().map_err(Fault::Sync)?;
-        recovery::epochs::trim_checkpoint_start(&site.home, log_start)?;
-        files::ensure_sole_segment_has_file(&site.home, view.segments.len() - count, active_base)?;
-        files::rename_to_deleted(&site.home, &removed)?;
+        recovery::epochs::trim_checkpoint_start(&context.home, log_start)?;
+        files::ensure_sole_segment_has_file(
+            &context.home,
+            view.segments.len() - count,
+            active_base,
+        )?;
+        files::rename_to_deleted(&context.home, &removed)?;
         let delay = config.retention.file_delete_delay;
-        files::delete_segments_later(directory, &site.home, removed, delay);
-        report_deleted_segments(&site.home, &view, &reasons);
+        files::delete_segments_later(directory, &context.home, removed, delay);
+        report_deleted_segments(&context.home, &view, &reasons);
     }
     let postdated =
         describe_segment_if_future_dated(&config.retention, &view, count, directory.clock.wall());
     let holdup = postdated.map(Holdup::RetentionTimestamp);
     directory
-        .holdups
+        .cleanup_delays
         .update(key, CleanupDelayKind::RetentionTimestamp, |_| holdup);
     let due = expires_at(&config.retention, &view, count)?;
     Ok(Some(due.unwrap_or(WallMillis::MAX)))

@@ -128,10 +128,14 @@ impl LogDir {
         let at = |source| to_start_error(&path, tuning.ballast_bytes, source);
         plain.create_dir(&path).map_err(at)?;
         let lock = lock_data_dir(&*plain, &path, tuning.ballast_bytes)?;
-        let watch = Arc::new(FsCallTracker::default());
+        let call_tracker = Arc::new(FsCallTracker::default());
         let health = Arc::new(Health::new(&path, Arc::clone(&events)));
-        let watchers = (Arc::clone(&watch), Arc::clone(&health));
-        let fs: Arc<dyn Fs> = Arc::new(WatchedFs::new(plain, watchers, Arc::clone(&clock)));
+        let fs: Arc<dyn Fs> = Arc::new(WatchedFs::new(
+            plain,
+            Arc::clone(&call_tracker),
+            Arc::clone(&health),
+            Arc::clone(&clock),
+        ));
         let identity = Identity::load_or_create(&*fs, &path, node_id, new_id)?;
         health.set_id(identity.id);
         let is_used = Journal::is_there(&*fs, &path)?;
@@ -152,7 +156,7 @@ impl LogDir {
             events,
             journal,
             write_ahead: WriteAhead::new(tuning.write_ahead_file_bytes, sync_threads),
-            watch,
+            call_tracker,
             health,
             queue_capacity: tuning.queue_capacity,
             open_files: tuning.open_files,
@@ -294,9 +298,9 @@ fn load_cleaner_checkpoint(directory: &Directory, entries: &[DirEntry]) -> io::R
     logs.retain(|(key, state)| {
         there.contains(names::log_dir_name(&state.topic, key.partition).as_str())
     });
-    directory.cleaned.load(directory, &logs)?;
+    directory.first_dirty_offsets.load(directory, &logs)?;
     directory
-        .cleaned
+        .first_dirty_offsets
         .write(directory)
         .map_err(Fault::into_source)
 }

@@ -140,18 +140,14 @@ impl LogDir {
     pub(super) fn schedule_checkpoints(&self) {
         let every = self.tuning.checkpoint_every;
         let write =
-            move |directory: &Arc<Directory>| checkpoint_and_reschedule(directory, every, None);
+            move |directory: &Arc<Directory>| run_periodic_checkpoint(directory, every, None);
         self.directory.run_after(every, write);
     }
 }
 
 /// Writes the offset checkpoint files if the journal has changed, and schedules the next run. `written` is the number of the last journal
 /// record that the existing checkpoint files reflect.
-fn checkpoint_and_reschedule(
-    directory: &Arc<Directory>,
-    every: Duration,
-    mut written: Option<u64>,
-) {
+fn run_periodic_checkpoint(directory: &Arc<Directory>, every: Duration, mut written: Option<u64>) {
     if directory.is_offline() {
         return;
     }
@@ -163,7 +159,7 @@ fn checkpoint_and_reschedule(
         }
     }
     directory.run_after(every, move |directory| {
-        checkpoint_and_reschedule(directory, every, written);
+        run_periodic_checkpoint(directory, every, written);
     });
 }
 

@@ -190,7 +190,7 @@ impl StoppedDir {
         Ok(last)
     }
 
-    /// Renames a `-stray` directory back to a regular log directory, so that the next startup adds the log to the journal and recovers it.
+    /// Renames a `-stray` directory back to a regular log's subdirectory, so that the next startup adds the log to the journal and recovers it.
     ///
     /// # Errors
     /// The file system failed.

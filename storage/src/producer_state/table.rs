@@ -23,10 +23,10 @@ pub(crate) struct ArrivalTimeRange {
 impl ArrivalTimeRange {
     pub(crate) const UNKNOWN: Self = Self::no_later_than(WallMillis::MAX);
 
-    pub(crate) const fn at(moment: WallMillis) -> Self {
+    pub(crate) const fn at(time: WallMillis) -> Self {
         Self {
-            earliest: moment,
-            latest: moment,
+            earliest: time,
+            latest: time,
         }
     }
 
@@ -166,10 +166,10 @@ impl ProducerTable {
         self.slot_mut(id).map(|slot| &mut slot.entry)
     }
 
-    /// Raises the producer's last-seen time to at least `moment`. Does nothing if the producer is unknown.
-    pub(super) fn postpone_expiry(&mut self, id: ProducerId, moment: WallMillis) {
+    /// Raises the producer's last-seen time to at least `time`. Does nothing if the producer is unknown.
+    pub(super) fn postpone_expiry(&mut self, id: ProducerId, time: WallMillis) {
         if let Some(slot) = self.slot_mut(id) {
-            slot.last_seen = slot.last_seen.max(moment);
+            slot.last_seen = slot.last_seen.max(time);
         }
     }
 
@@ -231,7 +231,7 @@ impl ProducerTable {
         let due = pages.filter(|page| is_expired(page.idle_since));
         let expire = |page: &mut Page| page.retain(|slot| !is_expired(slot.idle_since()));
         let removed = due.take(pages_max).map(expire).sum();
-        self.reduce_len_and_drop_empty_pages(removed);
+        self.on_producers_removed(removed);
         removed
     }
 
@@ -247,10 +247,11 @@ impl ProducerTable {
         let removed = below
             .map(|page| page.retain(|slot| slot.id.get() >= end || keeps(&mut slot.entry)))
             .sum();
-        self.reduce_len_and_drop_empty_pages(removed);
+        self.on_producers_removed(removed);
     }
 
-    fn reduce_len_and_drop_empty_pages(&mut self, removed: usize) {
+    /// Reduces the length by `removed`, and drops the empty pages.
+    fn on_producers_removed(&mut self, removed: usize) {
         if removed == 0 {
             return;
         }

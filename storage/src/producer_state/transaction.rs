@@ -1,9 +1,9 @@
 //! The checks that a leader makes before a batch begins or ends a transaction in its partition (KIP-890).
 //!
 //! - A batch that begins a transaction normally needs a verification: the coordinator confirms that the partition belongs to the
-//!   transaction. If a marker ends the transaction in the meantime, the batch is rejected. Without these checks, a late batch could open a
+//!   transaction. If a marker ends the transaction in the meantime, the batch is refused. Without these checks, a late batch could open a
 //!   transaction that never ends, and block `read_committed` consumers forever.
-//! - Invariant C4: a marker with an outdated producer epoch or coordinator epoch is rejected.
+//! - Invariant C4: a marker with an outdated producer epoch or coordinator epoch is refused.
 
 use super::{ProducerAppend, ProducerEntry, ProducerError, ProducerStates, StagedProducers};
 use crate::batch::EndTxnMarker;
@@ -78,7 +78,7 @@ impl ProducerStates {
         Ok(())
     }
 
-    /// Rejects a transaction marker whose producer epoch or coordinator epoch is stale. The check uses the producer's state as it will be
+    /// Refuses a transaction marker whose producer epoch or coordinator epoch is stale. The check uses the producer's state as it will be
     /// once the batches in `staged` have been written.
     ///
     /// # Errors
@@ -93,7 +93,7 @@ impl ProducerStates {
             return Ok(());
         };
         // A `V2` marker carries the epoch of its transaction plus 1. So if the open transaction has the marker's epoch, the marker belongs
-        // to the previous transaction and must be rejected. The maximum epoch is exempt, because it cannot be bumped.
+        // to the previous transaction and must be refused. The maximum epoch is exempt, because it cannot be bumped.
         //
         // If no transaction is open, a marker with the current epoch is a harmless retry (KAFKA-19999).
         let is_of_earlier_transaction = append.version == TxnVersion::V2
@@ -123,8 +123,8 @@ impl StagedProducers {
         let entry = self.get_or_copy_entry(states, append.id);
         entry.end_txn(Some(append.epoch), append.marker, timestamp);
         // A batch can be verified before the marker but arrive after it. In transaction protocol `V1`, record the marker's offset, so that
-        // `check_in_transaction` rejects such a batch. In `V2`, the marker bumps the producer epoch, which already fences the batch.
-        // Recording the offset there could wrongly reject the producer's next transaction.
+        // `check_in_transaction` refuses such a batch. In `V2`, the marker bumps the producer epoch, which already fences the batch.
+        // Recording the offset there could wrongly refuse the producer's next transaction.
         if append.version == TxnVersion::V1 {
             entry.last_v1_marker = Some(offset);
         }

@@ -32,17 +32,17 @@ pub(super) struct LoadedEpochs {
 ///
 /// The checkpoint can lack early epochs if, for example, the file was damaged or a crash has undone an advance of the log start.
 pub(super) fn load_or_rebuild(
-    site: &LogContext,
+    context: &LogContext,
     log_start: Offset,
     segments: impl Iterator<Item = (Offset, u64)>,
 ) -> Result<LoadedEpochs, OpenError> {
-    let written = read_checkpoint(&site.home)?;
+    let written = read_checkpoint(&context.home)?;
     let first = written.entries().first().map(|entry| entry.start);
     if first.is_some_and(|first| first <= log_start) {
         let all = written.clone();
         return Ok(LoadedEpochs { all, written });
     }
-    let before = read_epochs_from_batches(site, segments, first.unwrap_or(Offset::MAX))?;
+    let before = read_epochs_from_batches(context, segments, first.unwrap_or(Offset::MAX))?;
     let all = before.entries().iter().chain(written.entries());
     let all = EpochCache::from_entries(all.copied());
     Ok(LoadedEpochs { all, written })
@@ -121,7 +121,7 @@ pub(super) fn remove_checkpoint(home: &SegmentDir) -> Result<(), Fault> {
 
 /// The epochs of the batches that begin below `end`.
 fn read_epochs_from_batches(
-    site: &LogContext,
+    context: &LogContext,
     segments: impl Iterator<Item = (Offset, u64)>,
     end: Offset,
 ) -> Result<EpochCache, OpenError> {
@@ -130,8 +130,8 @@ fn read_epochs_from_batches(
         if size == 0 {
             continue;
         }
-        let path = site.home.path(base, FileKind::Log);
-        let file = site.home.fs.open(&path, OpenMode::Read);
+        let path = context.home.path(base, FileKind::Log);
+        let file = context.home.fs.open(&path, OpenMode::Read);
         let file = file.map_err(Fault::from_io_error)?;
         let fault = |source| ReadError::Segment { base, source };
         let mut headers = HeaderScan::new(&*file, 0, size);

@@ -70,27 +70,27 @@ struct ContiguousBatches {
 /// or is `None` if the file is missing.
 pub(crate) fn analyze_segment(
     home: &Arc<SegmentDir>,
-    outline: SegmentConstraints<'_>,
+    constraints: SegmentConstraints<'_>,
     file: Option<(&dyn File, u64)>,
 ) -> Result<SegmentAnalysis, ScanError> {
     let mut runs = match file {
-        Some((file, size)) => find_contiguous_batches(home, outline, file, size)?,
+        Some((file, size)) => find_contiguous_batches(home, constraints, file, size)?,
         None => Vec::new(),
     };
-    confirm_offsets_by_adjacent_batches(&mut runs, outline);
+    confirm_offsets_by_adjacent_batches(&mut runs, constraints);
     let are_epochs_wrong = runs
         .iter()
-        .any(|run| !run.is_single && outline.contradicts_epoch_checkpoint(run));
+        .any(|run| !run.is_single && constraints.contradicts_epoch_checkpoint(run));
     let mut kept = Vec::new();
     for run in runs {
-        let is_in_other_epoch = !are_epochs_wrong && outline.contradicts_epoch_checkpoint(&run);
-        if !is_in_other_epoch && outline.are_offsets_possible(&run, kept.last()) {
-            push_and_drop_conflicting_batches(&mut kept, run);
+        let is_in_other_epoch = !are_epochs_wrong && constraints.contradicts_epoch_checkpoint(&run);
+        if !is_in_other_epoch && constraints.are_offsets_possible(&run, kept.last()) {
+            push_resolving_conflicts(&mut kept, run);
         }
     }
     Ok(SegmentAnalysis {
         are_epochs_wrong,
-        ..find_intact_ranges_and_holes(&kept, outline, file.map_or(0, |(_, size)| size))
+        ..find_intact_ranges_and_holes(&kept, constraints, file.map_or(0, |(_, size)| size))
     })
 }
 
@@ -233,14 +233,14 @@ fn is_batch_well_formed(batch: &BatchView<'_>) -> bool {
 
 fn confirm_offsets_by_adjacent_batches(
     runs: &mut [ContiguousBatches],
-    outline: SegmentConstraints<'_>,
+    constraints: SegmentConstraints<'_>,
 ) {
-    let end = outline.next.unwrap_or(outline.recovery_point);
+    let end = constraints.next.unwrap_or(constraints.recovery_point);
     for at in 0..runs.len() {
         let run = &runs[at];
         let start_before = at
             .checked_sub(1)
-            .map_or(outline.base, |before| runs[before].offsets.end);
+            .map_or(constraints.base, |before| runs[before].offsets.end);
         let end_after = runs.get(at + 1).map_or(end, |after| after.offsets.start);
         runs[at].is_confirmed = run.is_confirmed
             || !run.is_single
@@ -286,7 +286,7 @@ impl SegmentConstraints<'_> {
 /// - If their offsets overlap, a run survives only if other evidence, such as the offset index, confirms its offsets (`is_confirmed`).
 ///   If both runs are confirmed, the earlier one wins.
 /// - If they do not overlap but the leader epoch decreases, the earlier run wins, unless it is a single batch.
-fn push_and_drop_conflicting_batches(kept: &mut Vec<ContiguousBatches>, run: ContiguousBatches) {
+fn push_resolving_conflicts(kept: &mut Vec<ContiguousBatches>, run: ContiguousBatches) {
     while let Some(last) = kept.last() {
         let overlaps = run.offsets.start < last.offsets.end;
         if !overlaps && last.epoch <= run.epoch {
@@ -310,14 +310,14 @@ fn push_and_drop_conflicting_batches(kept: &mut Vec<ContiguousBatches>, run: Con
 
 fn find_intact_ranges_and_holes(
     runs: &[ContiguousBatches],
-    outline: SegmentConstraints<'_>,
+    constraints: SegmentConstraints<'_>,
     size: u64,
 ) -> SegmentAnalysis {
     let mut contents = SegmentAnalysis::default();
-    let (mut position, mut offset, mut epoch) = (0, outline.base, None);
+    let (mut position, mut offset, mut epoch) = (0, constraints.base, None);
     for run in runs {
         let follows = run.bytes.start == position;
-        if !follows && offset >= outline.recovery_point {
+        if !follows && offset >= constraints.recovery_point {
             contents.has_cut_tail = true;
             return contents;
         }
@@ -338,11 +338,11 @@ fn find_intact_ranges_and_holes(
         }
         (position, offset, epoch) = (run.bytes.end, run.offsets.end, run.epoch);
     }
-    let end = outline.next.unwrap_or(outline.recovery_point);
-    if offset < end && offset < outline.recovery_point {
+    let end = constraints.next.unwrap_or(constraints.recovery_point);
+    if offset < end && offset < constraints.recovery_point {
         contents.holes.push((offset..end, epoch));
     }
     contents.has_cut_tail =
-        outline.next.is_none() && position < size && offset >= outline.recovery_point;
+        constraints.next.is_none() && position < size && offset >= constraints.recovery_point;
     contents
 }

@@ -21,8 +21,8 @@ use crate::segment::{Segment, write_index_files};
 use crate::view::LogView;
 
 /// Loads a cleanly closed log. Returns `None` if its files do not match the recorded `state`, in which case the log needs recovery.
-pub(crate) fn load(site: &LogContext, state: &LogState) -> Result<Option<LoadedLog>, OpenError> {
-    let Some(mut found) = load_segments(site, state)? else {
+pub(crate) fn load(context: &LogContext, state: &LogState) -> Result<Option<LoadedLog>, OpenError> {
+    let Some(mut found) = load_segments(context, state)? else {
         return Ok(None);
     };
     let active_size = found.active.size;
@@ -30,7 +30,7 @@ pub(crate) fn load(site: &LogContext, state: &LogState) -> Result<Option<LoadedL
     let sizes = found.segments.iter();
     let sizes = sizes.map(|segment| (segment.base(), size_of(segment)));
     let log_start = found.log_start;
-    let LoadedEpochs { mut all, written } = epochs::load_or_rebuild(site, log_start, sizes)?;
+    let LoadedEpochs { mut all, written } = epochs::load_or_rebuild(context, log_start, sizes)?;
     all.truncate_from_end(state.log_end.next());
     all.truncate_from_start(log_start);
     // If the latest leader epoch has no records yet, it can be missing from the checkpoint file. Restore it from `state`.
@@ -50,7 +50,7 @@ pub(crate) fn load(site: &LogContext, state: &LogState) -> Result<Option<LoadedL
             .binary_search_by_key(&base, |segment| segment.base())
             .is_ok()
     };
-    let checksums = &site.home.checksums;
+    let checksums = &context.home.checksums;
     let mut gone = checksums.file_names().map_err(Fault::from_io_error)?;
     gone.retain(|name| FileKind::parse_file_name(name).is_some_and(|(base, _)| !has_segment(base)));
     checksums
@@ -58,9 +58,9 @@ pub(crate) fn load(site: &LogContext, state: &LogState) -> Result<Option<LoadedL
         .map_err(Fault::from_io_error)?;
     let rebuilt = files::rebuild_producers(
         &found.view(),
-        &site.home,
-        site.expiry,
-        site.config.producers.expiry,
+        &context.home,
+        context.expiry,
+        context.config.producers.expiry,
     )?;
     found.producers = rebuilt.producers;
     found.transactions = rebuilt.transactions;
@@ -70,19 +70,19 @@ pub(crate) fn load(site: &LogContext, state: &LogState) -> Result<Option<LoadedL
 
 /// Loads the segments of a cleanly closed log. Unlike [`load`], this leaves the leader epochs and the producer state empty.
 pub(crate) fn load_segments(
-    site: &LogContext,
+    context: &LogContext,
     state: &LogState,
 ) -> Result<Option<LoadedLog>, OpenError> {
-    super::verify_or_restore_partition_metadata(site)?;
-    let listing = leftovers::clean_up_and_list_files(&site.home)?;
-    let Some((sealed, active)) = find_segment_files(site, state, &listing)? else {
+    super::verify_or_restore_partition_metadata(context)?;
+    let listing = leftovers::clean_up_and_list_files(&context.home)?;
+    let Some((sealed, active)) = find_segment_files(context, state, &listing)? else {
         return Ok(None);
     };
     let first = sealed.first().map_or(state.active_base, |(base, _)| *base);
     if sealed.is_empty() && active.is_none() {
         // Create an empty segment file. Its name holds its base offset, so the log end offset is still known if the directory's journal,
         // which `state` comes from, is lost.
-        files::ensure_sole_segment_has_file(&site.home, 1, state.active_base)?;
+        files::ensure_sole_segment_has_file(&context.home, 1, state.active_base)?;
     }
     let mut segments = Vec::with_capacity(sealed.len() + 1);
     // A crash during retention can leave segments below the log start. They are loaded too, and the next retention pass deletes them.
@@ -90,16 +90,16 @@ pub(crate) fn load_segments(
         let is_indexed = listing.has_file(base, FileKind::OffsetIndex)
             && listing.has_file(base, FileKind::TimeIndex);
         if !is_indexed {
-            rebuild_index(site, base, size)?;
+            rebuild_index(context, base, size)?;
         }
-        let home = Arc::clone(&site.home);
+        let home = Arc::clone(&context.home);
         segments.push(Arc::new(
             Segment::new_sealed_detecting_placeholder(base, home, size)
                 .map_err(Fault::from_io_error)?,
         ));
     }
-    let growing = load_active_segment_state(site, state, active.as_ref())?;
-    let home = Arc::clone(&site.home);
+    let segment_state = load_active_segment_state(context, state, active.as_ref())?;
+    let home = Arc::clone(&context.home);
     segments.push(Arc::new(Segment::new_unsealed(
         state.active_base,
         home,
@@ -109,7 +109,7 @@ pub(crate) fn load_segments(
         log_start: first.max(state.log_start).min(state.log_end),
         log_end: state.log_end,
         segments,
-        active: growing,
+        active: segment_state,
         epochs: EpochCache::new(),
         written_epochs: EpochCache::new(),
         producers: ProducerStates::new(state.log_end),
@@ -195,20 +195,20 @@ type SegmentFiles = (Vec<(Offset, u64)>, Option<Arc<dyn File>>);
 /// Returns the base offset and size of each sealed segment, and the active segment's file if it exists. Returns `None` if the files
 /// do not match the recorded `state`.
 fn find_segment_files(
-    site: &LogContext,
+    context: &LogContext,
     state: &LogState,
     listing: &LogFileListing,
 ) -> Result<Option<SegmentFiles>, OpenError> {
     let mut sealed = Vec::with_capacity(listing.bases.len());
     let mut active = None;
     for base in &listing.bases {
-        let path = site.home.path(*base, FileKind::Log);
+        let path = context.home.path(*base, FileKind::Log);
         let mode = if *base == state.active_base {
             OpenMode::Existing
         } else {
             OpenMode::Read
         };
-        let file = site
+        let file = context
             .home
             .fs
             .open(&path, mode)
@@ -229,57 +229,68 @@ fn find_segment_files(
     Ok(Some((sealed, active)))
 }
 
-pub(super) fn rebuild_index(site: &LogContext, base: Offset, size: u64) -> Result<(), OpenError> {
-    let path = site.home.path(base, FileKind::Log);
-    let file = site
+pub(super) fn rebuild_index(
+    context: &LogContext,
+    base: Offset,
+    size: u64,
+) -> Result<(), OpenError> {
+    let path = context.home.path(base, FileKind::Log);
+    let file = context
         .home
         .fs
         .open(&path, OpenMode::Read)
         .map_err(Fault::from_io_error)?;
-    let mut growing = ActiveSegmentState::new(base, &site.config.segment);
-    add_batches_to_index(&mut growing, &*file, base, size, None)?;
+    let mut segment_state = ActiveSegmentState::new(base, &context.config.segment);
+    add_batches_to_index(&mut segment_state, &*file, base, size, None)?;
     // `add_batches_to_index` added the entries in ascending order, so closing the index cannot fail.
-    let _ = growing.index.close();
-    write_index_files(&site.home, base, &growing.index)?;
+    let _ = segment_state.index.close();
+    write_index_files(&context.home, base, &segment_state.index)?;
     Ok(())
 }
 
 /// Rebuilds the writer's state of the active segment from its index files, and from the batches after the last index entry.
 fn load_active_segment_state(
-    site: &LogContext,
+    context: &LogContext,
     state: &LogState,
     file: Option<&Arc<dyn File>>,
 ) -> Result<ActiveSegmentState, OpenError> {
     let base = state.active_base;
-    let mut growing = ActiveSegmentState::new(base, &site.config.segment);
-    growing.created = Some(site.now);
+    let mut segment_state = ActiveSegmentState::new(base, &context.config.segment);
+    segment_state.created = Some(context.now);
     let Some(file) = file else {
-        return Ok(growing);
+        return Ok(segment_state);
     };
-    if let Some(index) = read_index(site, base, state.active_size) {
-        growing.index = index;
+    if let Some(index) = read_index(context, base, state.active_size) {
+        segment_state.index = index;
     }
-    let indexed = growing.index.offsets().last();
-    add_batches_to_index(&mut growing, &**file, base, state.active_size, indexed)?;
+    let indexed = segment_state.index.offsets().last();
+    add_batches_to_index(
+        &mut segment_state,
+        &**file,
+        base,
+        state.active_size,
+        indexed,
+    )?;
     let first = first_batch_max_timestamp(&**file, state.active_size);
-    growing.first_timestamp = first.map_err(|source| ReadError::Segment { base, source })?;
-    growing.created = Some(
-        growing
+    segment_state.first_timestamp = first.map_err(|source| ReadError::Segment { base, source })?;
+    segment_state.created = Some(
+        segment_state
             .first_timestamp
-            .map_or(site.now, |first| first.min(site.now)),
+            .map_or(context.now, |first| first.min(context.now)),
     );
-    Ok(growing)
+    Ok(segment_state)
 }
 
-fn read_index(site: &LogContext, base: Offset, size: u64) -> Option<SegmentIndex> {
+fn read_index(context: &LogContext, base: Offset, size: u64) -> Option<SegmentIndex> {
     let read = |kind: FileKind| {
-        site.home
+        context
+            .home
             .checksums
             .read_verified(&kind.file_name(base), INDEX_BYTES_MAX)
             .ok()
     };
     let (offsets, times) = (read(FileKind::OffsetIndex)?, read(FileKind::TimeIndex)?);
-    let limits = index_limits(&site.config.segment);
+    let limits = index_limits(&context.config.segment);
     let index = SegmentIndex::from_bytes(base, limits, &offsets, &times).ok()?;
     let is_within = index
         .offsets()
@@ -289,7 +300,7 @@ fn read_index(site: &LogContext, base: Offset, size: u64) -> Option<SegmentIndex
 }
 
 fn add_batches_to_index(
-    growing: &mut ActiveSegmentState,
+    segment_state: &mut ActiveSegmentState,
     file: &dyn File,
     base: Offset,
     size: u64,
@@ -305,8 +316,8 @@ fn add_batches_to_index(
             return Err(fault(ScanError::Corrupt { position }).into());
         }
         next = header.next_offset();
-        add_batch_to_index(&mut growing.index, indexed, &header, position);
+        add_batch_to_index(&mut segment_state.index, indexed, &header, position);
     }
-    growing.size = size;
+    segment_state.size = size;
     Ok(())
 }

@@ -48,12 +48,12 @@ impl HolePatch {
         }
         // The log start offset may lie inside the first batch of `records`. In that case, start the patch at that batch's base offset.
         // Deleted offsets before that batch remain a hole, so that they are copied again if the log start moves back.
-        let asked = offsets.start.max(hole.start);
+        let requested = offsets.start.max(hole.start);
         let first = BatchHeader::decode(records).ok().filter(|first| {
             let fits = at == 0 || first.base_offset() >= hole.start;
             !has_no_records_or_producer(first) && first.last_offset() >= hole.start && fits
         });
-        let start = first.map_or(asked, |first| first.base_offset().min(asked));
+        let start = first.map_or(requested, |first| first.base_offset().min(requested));
         let offsets = if offsets.start <= view.log_start {
             start
         } else {
@@ -88,14 +88,14 @@ impl HolePatch {
         (rest.start <= rest.end).then_some(patch)
     }
 
-    pub(crate) fn apply(&self, site: &LogContext) -> Result<(), OpenError> {
-        let (home, (hole, epoch), offsets) = (&site.home, &self.hole, &self.offsets);
+    pub(crate) fn apply(&self, context: &LogContext) -> Result<(), OpenError> {
+        let (home, (hole, epoch), offsets) = (&context.home, &self.hole, &self.offsets);
         let sync_names = || {
             home.fs
                 .sync_dir(&home.dir)
                 .map_err(Fault::from_sync_dir_error)
         };
-        let modified = segment_modified_time(home, Some(hole.start))?.unwrap_or(site.now);
+        let modified = segment_modified_time(home, Some(hole.start))?.unwrap_or(context.now);
         let write = |base: Offset, bytes: &[u8]| {
             if base == hole.start {
                 remove_offset_and_time_indexes(home, base)?;
@@ -111,7 +111,7 @@ impl HolePatch {
         if self.has_other_epochs {
             epochs::remove_checkpoint(home)?;
         }
-        if site.config.compaction.is_enabled {
+        if context.config.compaction.is_enabled {
             // The patch comes from another replica, where compaction may have removed different aborted transactions. Delete the producer
             // snapshots above `hole.start`, so that opening the log rebuilds the list of aborted transactions from the batches.
             remove_snapshots_above(home, hole.start)?;

@@ -42,11 +42,11 @@ impl ReplacementSegment<'_> {
 /// Repairs the damaged or missing segment at `base`: keeps its intact batches, covers lost offsets with empty batches, and rebuilds the
 /// indexes.
 pub(super) fn salvage_segment(
-    site: &LogContext,
+    context: &LogContext,
     state: &LogState,
     base: Offset,
 ) -> Result<(), OpenError> {
-    let home = &site.home;
+    let home = &context.home;
     let next = leftovers::clean_up_and_list_files(home)?
         .bases
         .into_iter()
@@ -59,20 +59,21 @@ pub(super) fn salvage_segment(
         .map_err(Fault::from_io_error)?;
     let size = stat.map_or(0, |stat| stat.len);
     let mut epochs = epochs::read_checkpoint(home)?;
-    let outline = SegmentConstraints {
+    let constraints = SegmentConstraints {
         base,
         next,
         recovery_point: state.recovery_point,
         epochs: &epochs,
     };
-    let contents = intact::analyze_segment(home, outline, file.as_deref().map(|file| (file, size)));
+    let contents =
+        intact::analyze_segment(home, constraints, file.as_deref().map(|file| (file, size)));
     let SegmentAnalysis {
         pieces,
         holes,
         are_epochs_wrong,
         has_cut_tail,
     } = contents.map_err(|source| ReadError::Segment { base, source })?;
-    site.record_possible_tail_loss_if(has_cut_tail)?;
+    context.mark_in_doubt_if(has_cut_tail)?;
     if are_epochs_wrong {
         epochs::remove_checkpoint(home)?;
         epochs.clear();
@@ -115,9 +116,9 @@ pub(super) fn salvage_segment(
     }
     let modified = match stat {
         Some(stat) => stat.modified,
-        None => segment_modified_time(home, next)?.unwrap_or(site.now),
+        None => segment_modified_time(home, next)?.unwrap_or(context.now),
     };
-    let replaced = (!is_whole && size > 0).then_some(site.now);
+    let replaced = (!is_whole && size > 0).then_some(context.now);
     let mut sizes: Vec<_> = parts
         .iter()
         .map(|(start, part)| (*start, part.size()))
@@ -136,12 +137,14 @@ pub(super) fn salvage_segment(
         .flatten();
     replace_damaged_segment(
         home,
-        (base..end, aborted.as_deref()),
+        base..end,
+        aborted.as_deref(),
         parts,
-        (modified, replaced),
+        modified,
+        replaced,
     )?;
     for (start, size) in sizes {
-        load::rebuild_index(site, start, size)?;
+        load::rebuild_index(context, start, size)?;
     }
     if is_whole {
         tracing::info!(dir = %home.dir.display(), %base, "the segment's records are intact, and its indexes are rebuilt");
@@ -196,9 +199,10 @@ fn is_intact_on_disk(home: &SegmentDir, base: Offset, size: u64) -> Result<bool,
 /// Plans the segments that stand in for a range of lost offsets. Each holds one empty batch. The range is split where the leader epoch
 /// changes, so that the epochs can still be rebuilt from the batches.
 fn plan_placeholder_segments<'a>(
-    (offsets, before): &Hole,
+    hole: &Hole,
     epochs: &EpochCache,
 ) -> Vec<(Offset, ReplacementSegment<'a>)> {
+    let (offsets, before) = hole;
     let mut parts = Vec::new();
     let mut start = offsets.start;
     while start < offsets.end {
@@ -234,9 +238,11 @@ fn plan_placeholder_segments<'a>(
 /// - If `replaced` is set, the damaged file is kept as an `.aside` file with that timestamp in its name.
 fn replace_damaged_segment(
     home: &SegmentDir,
-    (intact, aborted): (Range<Offset>, Option<&[u8]>),
+    intact: Range<Offset>,
+    aborted: Option<&[u8]>,
     mut parts: Vec<(Offset, ReplacementSegment<'_>)>,
-    (modified, replaced): (WallMillis, Option<WallMillis>),
+    modified: WallMillis,
+    replaced: Option<WallMillis>,
 ) -> Result<(), Fault> {
     let sync_names = || {
         home.fs

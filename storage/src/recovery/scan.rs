@@ -26,7 +26,7 @@ struct ScannedSegment {
     /// The position at which the valid batches end.
     size: u64,
     file_size: u64,
-    growing: ActiveSegmentState,
+    segment_state: ActiveSegmentState,
     epochs: Vec<(LeaderEpoch, Offset)>,
     end: LogOrder,
     is_hole: bool,
@@ -48,9 +48,9 @@ struct ScannedLog {
 
 /// Scans a log that was not closed cleanly, truncates it after its last valid batch, and syncs it. If a damaged segment has to be
 /// repaired first, the error contains that segment's base offset.
-pub(super) fn recover(site: &LogContext, state: &LogState) -> Result<RecoveredLog, OpenError> {
-    let listing = leftovers::clean_up_and_list_files(&site.home)?;
-    let mut outcome = scan_log(site, state, &listing)?;
+pub(super) fn recover(context: &LogContext, state: &LogState) -> Result<RecoveredLog, OpenError> {
+    let listing = leftovers::clean_up_and_list_files(&context.home)?;
+    let mut outcome = scan_log(context, state, &listing)?;
     let last = outcome.scanned.last();
     let has_lost_synced =
         outcome.log_end < state.recovery_point && state.log_start < state.recovery_point;
@@ -62,21 +62,21 @@ pub(super) fn recover(site: &LogContext, state: &LogState) -> Result<RecoveredLo
         }
         .into());
     }
-    site.record_possible_tail_loss_if(outcome.may_have_lost_tail(state, &listing))?;
+    context.mark_in_doubt_if(outcome.may_have_lost_tail(state, &listing))?;
     if outcome.log_end < state.log_start {
         // The log was emptied and restarted at a higher offset, and a crash left the old segments behind. Drop all of them now.
         outcome.discard_all_segments(&listing);
         outcome.log_end = state.log_start;
     }
     Ok(RecoveredLog {
-        state: apply_scan_result_to_files(site, state, outcome, &listing)?,
+        state: apply_scan_result_to_files(context, state, outcome, &listing)?,
 
         was_salvaged: false,
     })
 }
 
 fn scan_log(
-    site: &LogContext,
+    context: &LogContext,
     state: &LogState,
     listing: &LogFileListing,
 ) -> Result<ScannedLog, OpenError> {
@@ -95,7 +95,7 @@ fn scan_log(
         log_end: state.log_start,
     };
     let mut order: Option<LogOrder> = None;
-    let written_epochs = epochs::read_checkpoint(&site.home)?;
+    let written_epochs = epochs::read_checkpoint(&context.home)?;
     // Segments are deleted only after the new log start is durable. So if the first segment begins above the log start, records are lost.
     let mut is_broken = listing
         .bases
@@ -112,11 +112,11 @@ fn scan_log(
         if at < first {
             outcome
                 .trusted
-                .push((base, valid_size_of_synced_segment(site, base, next)?));
+                .push((base, valid_size_of_synced_segment(context, base, next)?));
             continue;
         }
         let start = LogOrder::new(base, order.and_then(|order| order.last_epoch()));
-        let scanned = scan_segment(site, (base, next), start, (state, &written_epochs))?;
+        let scanned = scan_segment(context, base, next, start, state, &written_epochs)?;
         order = Some(scanned.end);
         outcome.log_end = scanned.end.next_offset();
         outcome.scanned.push(scanned);
@@ -128,13 +128,13 @@ fn scan_log(
 /// However, a truncation first creates the next segment and then shortens this file. A crash between those steps leaves stale batches at
 /// the end of the file.
 fn valid_size_of_synced_segment(
-    site: &LogContext,
+    context: &LogContext,
     base: Offset,
     next: Option<Offset>,
 ) -> Result<u64, OpenError> {
-    let file = open_segment(site, base, OpenMode::Read)?;
+    let file = open_segment(context, base, OpenMode::Read)?;
     let size = file.stat().map_err(Fault::from_io_error)?.len;
-    let segment = Arc::new(Segment::new_sealed(base, Arc::clone(&site.home), size));
+    let segment = Arc::new(Segment::new_sealed(base, Arc::clone(&context.home), size));
     let visible = crate::segment::visible::VisibleSegment {
         segment: &segment,
         size,
@@ -161,12 +161,12 @@ fn valid_size_of_synced_segment(
 }
 
 fn open_segment(
-    site: &LogContext,
+    context: &LogContext,
     base: Offset,
     mode: OpenMode,
 ) -> Result<Arc<dyn File>, OpenError> {
-    let path = site.home.path(base, FileKind::Log);
-    Ok(site
+    let path = context.home.path(base, FileKind::Log);
+    Ok(context
         .home
         .fs
         .open(&path, mode)
@@ -174,19 +174,21 @@ fn open_segment(
 }
 
 fn scan_segment(
-    site: &LogContext,
-    (base, next): (Offset, Option<Offset>),
+    context: &LogContext,
+    base: Offset,
+    next: Option<Offset>,
     order: LogOrder,
-    known: (&LogState, &EpochCache),
+    state: &LogState,
+    epochs: &EpochCache,
 ) -> Result<ScannedSegment, OpenError> {
-    let file = open_segment(site, base, OpenMode::Existing)?;
+    let file = open_segment(context, base, OpenMode::Existing)?;
     let file_size = file.stat().map_err(Fault::from_io_error)?.len;
     let mut scanned = ScannedSegment {
         base,
         file: Arc::clone(&file),
         size: 0,
         file_size,
-        growing: ActiveSegmentState::new(base, &site.config.segment),
+        segment_state: ActiveSegmentState::new(base, &context.config.segment),
         epochs: Vec::new(),
         end: order,
         is_hole: false,
@@ -202,7 +204,7 @@ fn scan_segment(
         scanned.add_batch(&header);
     } else {
         scanned
-            .scan_batches(next, known)
+            .scan_batches(next, state, epochs)
             .map_err(|source| ReadError::Segment { base, source })?;
     }
     Ok(scanned)
@@ -214,7 +216,8 @@ impl ScannedSegment {
     fn scan_batches(
         &mut self,
         next: Option<Offset>,
-        (state, epochs): (&LogState, &EpochCache),
+        state: &LogState,
+        epochs: &EpochCache,
     ) -> Result<(), ScanError> {
         let file = Arc::clone(&self.file);
         let mut reader = BatchReader::new(&*file, self.file_size, 1 << 20);
@@ -270,9 +273,10 @@ impl ScannedSegment {
     }
 
     fn add_batch(&mut self, header: &BatchHeader) {
-        add_batch_to_index(&mut self.growing.index, None, header, self.size);
-        if self.growing.first_timestamp.is_none() && header.max_timestamp() > WallMillis::NONE {
-            self.growing.first_timestamp = Some(header.max_timestamp());
+        add_batch_to_index(&mut self.segment_state.index, None, header, self.size);
+        if self.segment_state.first_timestamp.is_none() && header.max_timestamp() > WallMillis::NONE
+        {
+            self.segment_state.first_timestamp = Some(header.max_timestamp());
         }
         if let Some(epoch) = header.leader_epoch()
             && self.epochs.last().is_none_or(|(last, _)| *last != epoch)
@@ -280,7 +284,7 @@ impl ScannedSegment {
             self.epochs.push((epoch, header.base_offset()));
         }
         self.size += header.size() as u64;
-        self.growing.size = self.size;
+        self.segment_state.size = self.size;
     }
 }
 
@@ -324,33 +328,33 @@ impl ScannedLog {
 
 /// Durably applies the result of the scan to the log's files, and returns the state to record in the journal.
 fn apply_scan_result_to_files(
-    site: &LogContext,
+    context: &LogContext,
     state: &LogState,
     outcome: ScannedLog,
     listing: &LogFileListing,
 ) -> Result<LogState, OpenError> {
-    let home = &site.home;
+    let home = &context.home;
     let skips_index_and_snapshot =
-        site.is_crowded && outcome.is_small_and_unindexed(state, listing);
+        context.is_crowded && outcome.is_small_and_unindexed(state, listing);
     // Rename the segments that are not part of the recovered log to `.aside`. Go from last to first, so that another crash still leaves a
     // prefix of the log.
     for base in outcome.surplus.iter().rev() {
         tracing::warn!(dir = %home.dir.display(), %base, "setting aside a segment that starts after the recovered end of the log");
-        aside::rename_segment(home, *base, site.now)?;
+        aside::rename_segment(home, *base, context.now)?;
         leftovers::remove_segment(home, *base)?;
     }
     for (base, size) in &outcome.trusted {
-        let file = open_segment(site, *base, OpenMode::Existing)?;
-        truncate_and_sync(site, (*base, file), *size, false)?;
+        let file = open_segment(context, *base, OpenMode::Existing)?;
+        truncate_and_sync(context, *base, file, *size, false)?;
     }
-    let epochs = recovered_epochs(site, state, &outcome)?;
+    let epochs = recovered_epochs(context, state, &outcome)?;
     epochs::write_checkpoint_if_changed(home, &epochs)?;
     let log_end = outcome.log_end;
     let mut found = LoadedLog {
         log_start: state.log_start.min(log_end),
         log_end,
         segments: Vec::new(),
-        active: ActiveSegmentState::new(log_end, &site.config.segment),
+        active: ActiveSegmentState::new(log_end, &context.config.segment),
         written_epochs: epochs.clone(),
         epochs,
         producers: ProducerStates::new(log_end),
@@ -372,22 +376,23 @@ fn apply_scan_result_to_files(
         if scanned.has_batches_after_damage {
             tracing::warn!(dir = %home.dir.display(), %from, "truncating the log at a damaged \
                 batch; the records after it were not known to be synced, and are set aside");
-            aside::copy_segment_tail(home, &*scanned.file, (scanned.size, from), site.now)?;
+            aside::copy_segment_tail(home, &*scanned.file, scanned.size, from, context.now)?;
         } else if at + 1 == count && scanned.has_trailing_bytes() {
             let bytes = scanned.file_size - scanned.size;
             tracing::warn!(dir = %home.dir.display(), %from, bytes, "truncating the log at an \
                 unfinished or damaged last batch, which was not known to be synced");
         }
         scanned.file = truncate_and_sync(
-            site,
-            (scanned.base, scanned.file),
+            context,
+            scanned.base,
+            scanned.file,
             scanned.size,
             at + 1 == count,
         )?;
         if !skips_index_and_snapshot {
             // The scan added the entries in ascending order, so closing the index cannot fail.
-            let _ = scanned.growing.index.close();
-            write_index_files(home, scanned.base, &scanned.growing.index)?;
+            let _ = scanned.segment_state.index.close();
+            write_index_files(home, scanned.base, &scanned.segment_state.index)?;
         }
         if at + 1 == count {
             found.segments.push(Arc::new(Segment::new_unsealed(
@@ -395,7 +400,7 @@ fn apply_scan_result_to_files(
                 Arc::clone(home),
                 Some(scanned.file),
             )));
-            found.active = scanned.growing;
+            found.active = scanned.segment_state;
         } else {
             found.segments.push(sealed(scanned.base, scanned.size)?);
         }
@@ -410,25 +415,26 @@ fn apply_scan_result_to_files(
     }
     let first = found.segments.first().map_or(log_end, |first| first.base());
     found.log_start = found.log_start.max(first).min(log_end);
-    finish_recovery(site, state, &found, skips_index_and_snapshot)
+    finish_recovery(context, state, &found, skips_index_and_snapshot)
 }
 
 /// Truncates a segment's file to `size` bytes, syncs the file and returns it.
 ///
 /// A file with another hard link must not be modified. If it needs truncating or will receive appends, it is replaced with a copy.
 fn truncate_and_sync(
-    site: &LogContext,
-    (base, file): (Offset, Arc<dyn File>),
+    context: &LogContext,
+    base: Offset,
+    file: Arc<dyn File>,
     size: u64,
     is_active: bool,
 ) -> Result<Arc<dyn File>, Fault> {
-    let path = site.home.path(base, FileKind::Log);
+    let path = context.home.path(base, FileKind::Log);
     let is_longer = size < file.stat().map_err(Fault::from_io_error)?.len;
     if (is_longer || is_active)
         && linked::classify_hard_links(&*file, &path).map_err(Fault::from_io_error)?
             != HardLinkStatus::Own
     {
-        return linked::replace_with_copy(&*site.home.fs, &path, &*file, size);
+        return linked::replace_with_copy(&*context.home.fs, &path, &*file, size);
     }
     if is_longer {
         file.set_len(size).map_err(Fault::from_io_error)?;
@@ -439,12 +445,12 @@ fn truncate_and_sync(
 }
 
 fn recovered_epochs(
-    site: &LogContext,
+    context: &LogContext,
     state: &LogState,
     outcome: &ScannedLog,
 ) -> Result<EpochCache, OpenError> {
     let trusted = outcome.trusted.iter().copied();
-    let mut epochs = epochs::load_or_rebuild(site, state.log_start, trusted)?.all;
+    let mut epochs = epochs::load_or_rebuild(context, state.log_start, trusted)?.all;
     // For the scanned offsets, take the epochs from the batches, because the checkpoint may describe batches that were truncated.
     // First remove the checkpoint's entries for these offsets. If one with a higher epoch remained, `assign` would restart the first
     // scanned batch's epoch at that batch, even if the epoch began in an earlier segment.
@@ -461,19 +467,19 @@ fn recovered_epochs(
 
 /// Writes the producer snapshot unless `skips_index_and_snapshot` is set, syncs the directory, and returns the log's new state.
 fn finish_recovery(
-    site: &LogContext,
+    context: &LogContext,
     state: &LogState,
     found: &LoadedLog,
     skips_index_and_snapshot: bool,
 ) -> Result<LogState, OpenError> {
-    let (home, log_end) = (&site.home, found.log_end);
+    let (home, log_end) = (&context.home, found.log_end);
     let mut view = found.view();
     files::remove_snapshots_above(home, log_end)?;
     if !skips_index_and_snapshot {
-        let expiry = site.config.producers.expiry;
-        let mut rebuilt = files::rebuild_producers(&view, home, site.expiry, expiry)?;
+        let expiry = context.config.producers.expiry;
+        let mut rebuilt = files::rebuild_producers(&view, home, context.expiry, expiry)?;
         // Drop expired producers first. Otherwise, loading the new snapshot could make them count as recently active.
-        rebuilt.producers.expire(site.expiry, expiry);
+        rebuilt.producers.expire(context.expiry, expiry);
         view.transactions = rebuilt.transactions.view_for_readers();
         files::write_snapshot(home, &view, &rebuilt.producers.encode())?;
     }

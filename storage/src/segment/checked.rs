@@ -188,7 +188,7 @@ impl OffsetAndEpochChecker<'_> {
             BatchBoundary::Indexed(entry) => entry.offset == last,
             BatchBoundary::After(_, next) => {
                 self.is_valid_next_base_offset(base)
-                    && (base == next || self.agrees_with_index((position, last)))
+                    && (base == next || self.agrees_with_index(position, last))
             }
         };
         self.previous = Some((position, last));
@@ -207,10 +207,10 @@ impl OffsetAndEpochChecker<'_> {
             || (base > next
                 && self
                     .previous
-                    .is_none_or(|previous| self.agrees_with_index(previous)))
+                    .is_none_or(|(at, offset)| self.agrees_with_index(at, offset)))
     }
 
-    fn agrees_with_index(&mut self, (position, last): (u64, Offset)) -> bool {
+    fn agrees_with_index(&mut self, position: u64, last: Offset) -> bool {
         self.index
             .last_offset_of_batch_at(position)
             .is_none_or(|indexed| indexed == last)

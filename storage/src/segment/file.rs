@@ -136,7 +136,8 @@ impl SegmentFile {
         self.lock().name != PathState::Kept
     }
 
-    fn mark_used_and_get_descriptor(&self) -> Option<Arc<dyn File>> {
+    /// Returns the descriptor if it is open, and marks the file as recently used.
+    fn use_descriptor(&self) -> Option<Arc<dyn File>> {
         let mut state = self.lock();
         state.was_recently_used = true;
         state.open.clone()
@@ -145,7 +146,7 @@ impl SegmentFile {
     /// Returns the descriptor, and opens the file if necessary, even if that exceeds the data directory's limit on open files. The excess
     /// is harmless for reads, because a file that was only read can be closed again without a sync.
     pub(super) fn get_or_open(&self) -> io::Result<Arc<dyn File>> {
-        if let Some(file) = self.mark_used_and_get_descriptor() {
+        if let Some(file) = self.use_descriptor() {
             return Ok(file);
         }
         self.make_room_for_descriptor();
@@ -155,7 +156,7 @@ impl SegmentFile {
     /// The descriptor for the segment's writer, and whether the file may have been created just now. The writer must call
     /// [`SegmentFile::mark_unsynced`] before it drops the descriptor.
     pub(super) fn get_or_open_for_write(&self) -> io::Result<(Arc<dyn File>, bool)> {
-        if let Some(file) = self.mark_used_and_get_descriptor() {
+        if let Some(file) = self.use_descriptor() {
             return Ok((file, false));
         }
         if !self.make_room_for_descriptor() {
@@ -196,7 +197,7 @@ impl SegmentFile {
         if state.name == PathState::Lost {
             return Err(Errno::AGAIN.into());
         }
-        match self.open_and_check_identity(state.identity_at_close, mode) {
+        match self.open_same_file(state.identity_at_close, mode) {
             Ok(file) => {
                 self.store_descriptor(state, Arc::clone(&file));
                 Ok(file)
@@ -210,7 +211,8 @@ impl SegmentFile {
         }
     }
 
-    fn open_and_check_identity(
+    /// Opens the file, and checks that it is still the one that was closed.
+    fn open_same_file(
         &self,
         known: Option<FileIdentity>,
         mode: OpenMode,

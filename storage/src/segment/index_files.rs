@@ -49,7 +49,7 @@ impl<'a> IndexFiles<'a> {
         let open = || {
             let size = self.segment.sealed_size().unwrap_or_default();
             let is_within = |last: OffsetEntry| u64::from(last.position) < size;
-            let is_good = &self.segment.checked.is_offset_index_verified;
+            let is_good = &self.segment.index_verification.is_offset_index_verified;
             let file = self.open_verified(
                 FileKind::OffsetIndex,
                 is_good.load(Ordering::Relaxed),
@@ -102,8 +102,7 @@ impl<'a> IndexFiles<'a> {
             reason.kind(),
             io::ErrorKind::InvalidData | io::ErrorKind::NotFound
         ) {
-            self.segment
-                .mark_index_bad_and_request_rebuild(kind, &reason);
+            self.segment.report_bad_index(kind, &reason);
             return None;
         }
         let path = self.segment.path(kind);

@@ -90,19 +90,19 @@ impl RecentWrites {
     /// Records a write that begins at `position`, with `offset` as its first offset.
     pub(crate) fn record_write(
         &mut self,
-        trust: &VerificationCache,
+        verification_cache: &VerificationCache,
         position: u64,
         offset: Offset,
         now: MonoMillis,
     ) {
         let [_, newer] = self.0;
-        if !newer
-            .is_some_and(|mark| trust.is_stamp_valid(mark.stamp, now, CRC_RECHECK_INTERVAL / 2))
-        {
+        if !newer.is_some_and(|mark| {
+            verification_cache.is_stamp_valid(mark.stamp, now, CRC_RECHECK_INTERVAL / 2)
+        }) {
             let mark = TimedWritePosition {
                 position,
                 offset,
-                stamp: trust.new_stamp(now),
+                stamp: verification_cache.new_stamp(now),
             };
             self.0 = [newer, Some(mark)];
         }
@@ -112,13 +112,14 @@ impl RecentWrites {
     /// `VerificationCache::invalidate` call since. A fetch may return such bytes without verifying their CRCs.
     pub(crate) fn is_position_recently_written(
         &self,
-        trust: &VerificationCache,
+        verification_cache: &VerificationCache,
         position: u64,
         now: MonoMillis,
     ) -> bool {
         let mut marks = self.0.iter().flatten();
         marks.any(|mark| {
-            mark.position <= position && trust.is_stamp_valid(mark.stamp, now, CRC_RECHECK_INTERVAL)
+            mark.position <= position
+                && verification_cache.is_stamp_valid(mark.stamp, now, CRC_RECHECK_INTERVAL)
         })
     }
 
@@ -126,13 +127,14 @@ impl RecentWrites {
     /// `VerificationCache::invalidate` call since. A fetch may return such records without verifying their CRCs.
     pub(crate) fn is_offset_recently_written(
         &self,
-        trust: &VerificationCache,
+        verification_cache: &VerificationCache,
         offset: Offset,
         now: MonoMillis,
     ) -> bool {
         let mut marks = self.0.iter().flatten();
         marks.any(|mark| {
-            mark.offset <= offset && trust.is_stamp_valid(mark.stamp, now, CRC_RECHECK_INTERVAL)
+            mark.offset <= offset
+                && verification_cache.is_stamp_valid(mark.stamp, now, CRC_RECHECK_INTERVAL)
         })
     }
 }

@@ -37,7 +37,7 @@ impl<'a> VisibleSegment<'a> {
     }
 
     /// Converts a scan error into a `ReadError`. If the error indicates damage, also marks the segment as suspect (in need of repair).
-    pub(crate) fn report_and_convert_error(&self, source: ScanError) -> ReadError {
+    pub(crate) fn on_scan_error(&self, source: ScanError) -> ReadError {
         self.segment.report_error_if_damage(&source);
         ReadError::Segment {
             base: self.base(),

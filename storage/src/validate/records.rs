@@ -20,7 +20,8 @@ const TYPICAL_COMPRESSION_RATIO: usize = 4;
 /// `Check::Longer` if the estimated or the actual cost exceeds the CPU budget `work_left`.
 pub(super) fn check_and_recompress(
     batch: &BatchView<'_>,
-    (source, target): (Compression, Compression),
+    source: Compression,
+    target: Compression,
     policy: &Policy,
     now: WallMillis,
     work_left: &mut usize,

@@ -61,7 +61,7 @@ impl LogView {
     pub fn distrust(&self) {
         self.segments
             .iter()
-            .for_each(|segment| segment.trust.invalidate());
+            .for_each(|segment| segment.verification_cache.invalidate());
     }
 
     /// Verifies about `bytes_max` bytes of one segment, starting at or before the offset `from`. The reads bypass the page cache if the
@@ -88,7 +88,7 @@ impl LogView {
                 && segment.index.is_none()
                 && was_settled
                 && !self.was_closed_without_index(segment.segment)
-                && !verify_indexes_and_mark_if_damaged(segment.segment);
+                && !scrub_indexes(segment.segment);
             let anchor = if is_first_step {
                 segment.first_boundary()
             } else {
@@ -155,8 +155,8 @@ fn verify_batches_on_disk(
         reader.batch_reader().enable_direct_io();
     }
     while reader.verify_and_skip_batch()? {
-        let place = reader.next_boundary();
-        if place.offset() > through && place.position() - anchor.position() >= bytes_max {
+        let boundary = reader.next_boundary();
+        if boundary.offset() > through && boundary.position() - anchor.position() >= bytes_max {
             break;
         }
     }
@@ -166,7 +166,7 @@ fn verify_batches_on_disk(
 
 /// Verifies the segment's offset index and time index against their checksums. If either file is missing or damaged, marks the indexes as
 /// unusable and returns false.
-fn verify_indexes_and_mark_if_damaged(segment: &Segment) -> bool {
+fn scrub_indexes(segment: &Segment) -> bool {
     [FileKind::OffsetIndex, FileKind::TimeIndex]
         .into_iter()
         .all(|kind| {
@@ -178,7 +178,7 @@ fn verify_indexes_and_mark_if_damaged(segment: &Segment) -> bool {
                 is_corruption_error(error) || error.kind() == io::ErrorKind::NotFound
             });
             error
-                .inspect(|error| segment.mark_index_bad_and_request_rebuild(kind, error))
+                .inspect(|error| segment.report_bad_index(kind, error))
                 .is_none()
         })
 }

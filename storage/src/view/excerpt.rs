@@ -53,12 +53,12 @@ pub struct SegmentOutline {
 impl Excerpt {
     /// Returns the part of an encoded excerpt that holds the batches, or `None` if `bytes` is not an excerpt.
     pub fn records(bytes: &[u8]) -> Option<&[u8]> {
-        Some(split_into_batches_and_aborted_txns(bytes)?.0)
+        Some(split_excerpt(bytes)?.0)
     }
 }
 
 /// Splits an encoded `Excerpt` (a part of a log, as stored in the object store) into its batches and its list of aborted transactions.
-fn split_into_batches_and_aborted_txns(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_excerpt(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (rest, length) = bytes.strip_suffix(&VERSION_AND_MAGIC)?.split_last_chunk()?;
     rest.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)
 }
@@ -129,21 +129,21 @@ impl LogView {
                 "the object does not hold records in a known format",
             )
         };
-        let (records, entries) = split_into_batches_and_aborted_txns(bytes).ok_or_else(invalid)?;
+        let (records, entries) = split_excerpt(bytes).ok_or_else(invalid)?;
         let first = Batches::new(records)
             .next()
             .and_then(Result::ok)
             .ok_or_else(invalid)?;
         let base = first.header().base_offset().min(start);
-        let (mut growing, mut epochs, mut log_end) = (
+        let (mut segment_state, mut epochs, mut log_end) = (
             ActiveSegmentState::new(base, &SegmentConfig::default()),
             EpochCache::new(),
             start,
         );
         for batch in Batches::new(records) {
             let header = *batch.map_err(|_| invalid())?.header();
-            add_batch_to_index(&mut growing.index, None, &header, growing.size);
-            growing.size += header.size() as u64;
+            add_batch_to_index(&mut segment_state.index, None, &header, segment_state.size);
+            segment_state.size += header.size() as u64;
             if let Some(epoch) = header.leader_epoch() {
                 epochs.assign(epoch, header.base_offset());
             }
@@ -166,7 +166,7 @@ impl LogView {
             log_end,
             epochs: Arc::new(epochs),
             segments: [Arc::new(segment)].into(),
-            active: growing.view(),
+            active: segment_state.view(),
             transactions,
             generation: 0,
             writes: 0,

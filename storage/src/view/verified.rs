@@ -39,7 +39,7 @@ impl LogView {
         now.is_some_and(|now| {
             self.active
                 .written
-                .is_offset_recently_written(&segment.trust, offset, now)
+                .is_offset_recently_written(&segment.verification_cache, offset, now)
         })
     }
 
@@ -61,20 +61,23 @@ impl LogView {
         let Some(now) = segment.segment.home().monotonic_now() else {
             return false;
         };
-        let trust = &segment.segment.trust;
+        let verification_cache = &segment.segment.verification_cache;
         let bytes = range.bytes_to_verify();
         let is_written = segment.index.is_some()
-            && self
-                .active
-                .written
-                .is_position_recently_written(trust, bytes.start, now);
+            && self.active.written.is_position_recently_written(
+                verification_cache,
+                bytes.start,
+                now,
+            );
         let is_within = |known: VerifiedRange| {
             known.offsets.start <= offset
                 && known.bytes.start <= bytes.start
                 && bytes.end <= known.bytes.end
         };
         (is_written && range.begins_by(offset))
-            || trust.recently_verified_range(now).is_some_and(is_within)
+            || verification_cache
+                .recently_verified_range(now)
+                .is_some_and(is_within)
     }
 
     /// Verifies the `range` that [`LogView::locate`] has returned for `offset` on this view, unless its bytes are trusted.
@@ -99,8 +102,8 @@ impl LogView {
         }
         let now = segment.segment.home().monotonic_now();
         let bytes = range.bytes_to_verify();
-        let trust = &segment.segment.trust;
-        let mut from = match now.and_then(|now| trust.recently_verified_range(now)) {
+        let verification_cache = &segment.segment.verification_cache;
+        let mut from = match now.and_then(|now| verification_cache.recently_verified_range(now)) {
             // Continuing the previous verification saves a sequential reader from repeating it if the index is sparse or missing.
             Some(known) if known.bytes.end == bytes.start && known.offsets.end <= offset => {
                 BatchBoundary::After(known.bytes.end, known.offsets.end)
@@ -117,7 +120,7 @@ impl LogView {
             from = segment.boundary_before_position(from.position());
             outcome = self.verify_from(at, segment, from, bytes, wants_copy);
         }
-        let (to, copy) = outcome.map_err(|source| segment.report_and_convert_error(source))?;
+        let (to, copy) = outcome.map_err(|source| segment.on_scan_error(source))?;
         if let Some(copy) = copy {
             range.copy = Some(Arc::new(copy));
         }
@@ -126,7 +129,7 @@ impl LogView {
                 bytes: from.position()..to.position(),
                 offsets: from.offset().min(base)..to.offset(),
             };
-            trust.record_verified_range(verified, now);
+            verification_cache.record_verified_range(verified, now);
         }
         Ok(range)
     }

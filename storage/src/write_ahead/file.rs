@@ -29,7 +29,7 @@ pub(super) struct Writer {
     size: u64,
     /// The byte position after the last entry. An end mark is stored at this position, and the next write overwrites the mark.
     end: u64,
-    /// The encoded entries that the next call of `write_and_sync_queued_entries` will write.
+    /// The encoded entries that the next call of `persist_queued_entries` will write.
     pending: Vec<u8>,
     /// A buffer for the batches of one entry, which is reused to save allocations.
     batches: Vec<u8>,
@@ -56,7 +56,7 @@ impl Writer {
             pending: format::encode_file_header().to_vec(),
             batches: Vec::new(),
         };
-        writer.write_and_sync_queued_entries()?;
+        writer.persist_queued_entries()?;
         fs.sync_dir(dir).map_err(Fault::from_sync_dir_error)?;
         create(name.live_marker_file_name())?;
         fs.sync_dir(dir).map_err(Fault::from_sync_dir_error)?;
@@ -97,21 +97,22 @@ impl Writer {
     }
 
     /// Writes and syncs the pending entries. After an error the writer must not be used again.
-    pub(super) fn write_and_sync_queued_entries(&mut self) -> Result<(), Fault> {
+    pub(super) fn persist_queued_entries(&mut self) -> Result<(), Fault> {
         if self.pending.is_empty() {
             return Ok(());
         }
         let position = self.end;
         self.end += self.pending.len() as u64;
         format::encode_end_mark(self.name, &mut self.pending);
-        self.zero_pad_small_write_that_extends_file(position);
+        self.pad_small_write(position);
         write_all_at(&*self.file, &self.pending, position).map_err(Fault::from_io_error)?;
         self.size = self.size.max(position + self.pending.len() as u64);
         self.pending.clear();
         self.file.sync().map_err(Fault::Sync)
     }
 
-    fn zero_pad_small_write_that_extends_file(&mut self, position: u64) {
+    /// Pads the pending write with zeros if it is small and extends the file.
+    fn pad_small_write(&mut self, position: u64) {
         let len = self.pending.len() as u64;
         let padded_len = self.size_max / PADDED_WRITES_PER_FILE;
         let extends_file = position + len > self.size;

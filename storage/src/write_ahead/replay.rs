@@ -72,7 +72,7 @@ pub(crate) fn replay_and_remove_files(
             let state = state.map(|state| state_after_replay(state, last));
             changed.extend(state.map(|state| (last.key, state)));
         }
-        leftovers.write_and_sync_entries(patches, directory.write_ahead.threads)
+        leftovers.persist_entries(patches, directory.write_ahead.threads)
     })?;
     tracing::info!(path = %directory.path.display(), logs = changed.len(), "replayed the write-ahead log");
     let finish = || -> Result<(), Fault> {
@@ -84,7 +84,7 @@ pub(crate) fn replay_and_remove_files(
         }
         directory.journal.sync().map_err(Fault::Sync)?;
         if !damaged.is_empty() {
-            mark_dirty_logs_as_possibly_incomplete(directory, &damaged)?;
+            mark_dirty_logs_in_doubt(directory, &damaged)?;
         }
         let mut names = leftovers.names.iter();
         names.try_for_each(|name| file::remove(leftovers.fs, leftovers.dir, *name))
@@ -94,10 +94,7 @@ pub(crate) fn replay_and_remove_files(
 
 /// Marks every log that was not closed cleanly as *in doubt*: the log may lack its last records. Any of these logs may have had entries in
 /// the unreadable part of the `damaged` write-ahead files.
-fn mark_dirty_logs_as_possibly_incomplete(
-    directory: &Directory,
-    damaged: &[PathBuf],
-) -> Result<(), Fault> {
+fn mark_dirty_logs_in_doubt(directory: &Directory, damaged: &[PathBuf]) -> Result<(), Fault> {
     let mut dirty = directory.journal.logs();
     dirty.retain(|(_, state)| state.is_dirty);
     let topics: BTreeSet<&str> = dirty.iter().map(|(_, state)| &*state.topic).collect();
@@ -107,7 +104,7 @@ fn mark_dirty_logs_as_possibly_incomplete(
         until they are in sync again");
     directory
         .doubts
-        .mark_possible_data_loss(dirty.iter().map(|(key, _)| *key))
+        .mark_in_doubt(dirty.iter().map(|(key, _)| *key))
 }
 
 /// Whether `entry` belongs to the log's active segment according to `state`, and that segment is not empty. An empty active segment is
@@ -178,7 +175,7 @@ impl<'a> WriteAheadFiles<'a> {
     /// directory is next opened.
     pub(crate) fn copy_to_segments(&self, states: &LogStates) -> Result<(), JournalError> {
         self.for_each_file(states, &mut |patches| {
-            self.write_and_sync_entries(patches, Parallelism::OnDemand)
+            self.persist_entries(patches, Parallelism::OnDemand)
         })?;
         Ok(())
     }
@@ -241,13 +238,13 @@ impl<'a> WriteAheadFiles<'a> {
         of_segments.filter_map(patch).collect()
     }
 
-    fn write_and_sync_entries(
+    fn persist_entries(
         &self,
         patches: Vec<SegmentEntries<'_>>,
         threads: Parallelism,
     ) -> Result<(), JournalError> {
         let apply = |patch: SegmentEntries<'_>| {
-            let applied = patch.write_and_sync_entries(self.fs).map_err(into_io_error);
+            let applied = patch.persist_entries(self.fs).map_err(into_io_error);
             applied.map_err(error_mapper_for_path(&patch.segment))
         };
         let results = threads.map(patches, LOGS_PER_THREAD, apply);
@@ -258,15 +255,12 @@ impl<'a> WriteAheadFiles<'a> {
 impl SegmentEntries<'_> {
     /// Writes the write-ahead entries to the segment file, and syncs the file. This is necessary even if the segment seems to contain them
     /// already, because after a failed sync its bytes may exist only in the page cache.
-    fn write_and_sync_entries(&self, fs: &dyn Fs) -> Result<(), Fault> {
+    fn persist_entries(&self, fs: &dyn Fs) -> Result<(), Fault> {
         let found =
             open_if_exists(fs, &self.segment, OpenMode::Existing).map_err(Fault::from_io_error)?;
         let file = match found {
             Some(file) => file,
-            None if self
-                .is_segment_lost_rather_than_deleted(fs)
-                .map_err(Fault::from_io_error)? =>
-            {
+            None if self.is_segment_lost(fs).map_err(Fault::from_io_error)? => {
                 self.recreate_segment_file(fs)?
             }
             None => return Ok(()),
@@ -282,7 +276,7 @@ impl SegmentEntries<'_> {
     ///
     /// Retention does not delete the active segment, so a missing active segment was lost. Because `is_active` may be out of date, this
     /// also checks that no later segment exists.
-    fn is_segment_lost_rather_than_deleted(&self, fs: &dyn Fs) -> io::Result<bool> {
+    fn is_segment_lost(&self, fs: &dyn Fs) -> io::Result<bool> {
         let listing = match fs.list(&self.log_dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             listed => listed?,
@@ -306,7 +300,7 @@ impl SegmentEntries<'_> {
 
     fn differs_from_segment(&self, fs: &dyn Fs) -> io::Result<bool> {
         let Some(file) = open_if_exists(fs, &self.segment, OpenMode::Read)? else {
-            return self.is_segment_lost_rather_than_deleted(fs);
+            return self.is_segment_lost(fs);
         };
         let mut found = Vec::new();
         for entry in self.entries {

@@ -108,9 +108,7 @@ pub(super) fn run_next_maintenance_step(directory: &Directory, files: &mut Curre
             files.close_current();
             Ok(())
         }
-        FileMaintenanceStep::RetireOld => {
-            files.sync_some_segments_and_try_remove_old_file(directory)
-        }
+        FileMaintenanceStep::RetireOld => files.advance_retirement(directory),
         FileMaintenanceStep::ReplaceCurrent => replace_current_file(directory, files),
         FileMaintenanceStep::LowerJournalVersion => {
             directory.journal.set_write_ahead_may_exist(false)
@@ -123,7 +121,7 @@ pub(super) fn run_next_maintenance_step(directory: &Directory, files: &mut Curre
         directory.run_after(TRANSIENT_ERROR_RETRY_DELAY, run_file_maintenance);
     }
     // Flushes also work without a write-ahead log. So if there is no space or descriptor for a new write-ahead file, only log a warning.
-    // Passing the fault to `directory.handle_fault` could make the directory reject appends.
+    // Passing the fault to `directory.handle_fault` could make the directory refuse appends.
     let is_tolerable = fault.is_transient() && step == FileMaintenanceStep::ReplaceCurrent;
     if !is_tolerable {
         directory.handle_fault(fault);

@@ -72,7 +72,8 @@ fn append_plain_and_txn_batches(log: &mut PartitionLog) {
             log,
             leader,
             marker.unwrap().build().unwrap(),
-            (AppendOrigin::Coordinator, TxnContext::default()),
+            AppendOrigin::Coordinator,
+            TxnContext::default(),
         )
         .unwrap();
         append(

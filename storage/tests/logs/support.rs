@@ -244,14 +244,15 @@ pub fn append(
         verified_from: Some(log.log_end()),
         ..TxnContext::default()
     };
-    append_as(log, leader, bytes, (AppendOrigin::Client, txn))
+    append_as(log, leader, bytes, AppendOrigin::Client, txn)
 }
 
 pub fn append_as(
     log: &mut PartitionLog,
     leader: LeaderEpoch,
     mut bytes: Vec<u8>,
-    (origin, txn): (AppendOrigin, TxnContext),
+    origin: AppendOrigin,
+    txn: TxnContext,
 ) -> Result<(Prepared, Committed), PrepareError> {
     let policy = Policy::default();
     let mut group = log.begin();

@@ -81,7 +81,7 @@ fn append_batch(
         version,
         verified_from,
     };
-    append_as(log, epoch(1), bytes, (origin, txn)).map(|(prepared, _)| prepared)
+    append_as(log, epoch(1), bytes, origin, txn).map(|(prepared, _)| prepared)
 }
 
 /// Invariant C4: a fenced producer cannot append. The table also covers sequence numbers, unverified transactions and stale coordinators.

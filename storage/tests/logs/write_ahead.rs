@@ -84,17 +84,17 @@ impl WalFixture {
         bench.dir.allow_write_ahead_log(true);
         let config = Arc::new(LogConfig::default());
         let logs = (0..count).map(|partition| bench.create(key(partition), &config).unwrap());
-        let mut site = Self {
+        let mut fixture = Self {
             logs: logs.collect(),
             disk,
             bench,
             synced_segment: Vec::new(),
         };
         for _ in 0..SETUP_RECORDS_PER_LOG {
-            site.append_and_flush("synced");
+            fixture.append_and_flush("synced");
         }
-        site.synced_segment = site.disk.read(&first_segment_path(0)).unwrap();
-        site
+        fixture.synced_segment = fixture.disk.read(&first_segment_path(0)).unwrap();
+        fixture
     }
 
     fn append_and_request_flush(&mut self, value: &str) {
@@ -125,23 +125,25 @@ impl WalFixture {
 
 /// Returns a disk after a power failure. Three flushed records of partition 0 are in the write-ahead log, but missing from the segment.
 fn disk_needing_replay() -> SimDisk {
-    let mut site = WalFixture::with_logs(1);
+    let mut fixture = WalFixture::with_logs(1);
     for value in ["first", "second", "third"] {
-        site.append_and_flush(value);
+        fixture.append_and_flush(value);
     }
-    site.disk.crash(0);
-    site.disk.plant(&first_segment_path(0), site.synced_segment);
-    site.disk
+    fixture.disk.crash(0);
+    fixture
+        .disk
+        .plant(&first_segment_path(0), fixture.synced_segment);
+    fixture.disk
 }
 
 #[test]
 fn small_appends_share_one_sync_and_large_appends_bypass_the_wal() {
-    let mut site = WalFixture::with_logs(100);
-    assert_eq!(site.append_and_flush("small"), 1);
-    assert!(site.wal_contains("small"));
-    site.logs.truncate(3);
-    assert_eq!(site.append_and_flush(&"large".repeat(20_000)), 3);
-    assert!(!site.wal_contains("large"));
+    let mut fixture = WalFixture::with_logs(100);
+    assert_eq!(fixture.append_and_flush("small"), 1);
+    assert!(fixture.wal_contains("small"));
+    fixture.logs.truncate(3);
+    assert_eq!(fixture.append_and_flush(&"large".repeat(20_000)), 3);
+    assert!(!fixture.wal_contains("large"));
 }
 
 #[test]
@@ -161,45 +163,49 @@ fn startup_replays_records_and_high_watermark_even_with_the_wal_disabled() {
 
 #[test]
 fn wal_files_are_bounded_in_size_and_in_age() {
-    let mut site = WalFixture::with_logs(10);
+    let mut fixture = WalFixture::with_logs(10);
     let mut syncs = 0;
     for _ in 0..200 {
-        syncs += site.append_and_flush("recent");
-        let files = wal_files(&site.disk);
-        let sizes = files.iter().map(|path| site.disk.read(path).unwrap().len());
+        syncs += fixture.append_and_flush("recent");
+        let files = wal_files(&fixture.disk);
+        let sizes = files
+            .iter()
+            .map(|path| fixture.disk.read(path).unwrap().len());
         assert!(sizes.sum::<usize>() <= WAL_FILE_BYTES);
     }
     assert!((220..300).contains(&syncs), "{syncs}");
-    assert!(site.wal_contains("recent"));
-    site.bench.settle();
-    assert!(!site.wal_contains("recent"));
+    assert!(fixture.wal_contains("recent"));
+    fixture.bench.settle();
+    assert!(!fixture.wal_contains("recent"));
 }
 
 #[test]
 fn a_clean_stop_or_disabling_the_wal_lets_earlier_releases_open_the_directory() {
-    let stop: fn(&mut WalFixture) = |site| {
-        site.bench.close(site.logs.remove(0));
-        site.bench.dir.stop(1).unwrap();
+    let stop: fn(&mut WalFixture) = |fixture| {
+        fixture.bench.close(fixture.logs.remove(0));
+        fixture.bench.dir.stop(1).unwrap();
     };
-    let stop_when_idle: fn(&mut WalFixture) = |site| {
-        site.bench.settle();
-        site.bench.close(site.logs.remove(0));
-        site.bench.dir.stop(1).unwrap();
+    let stop_when_idle: fn(&mut WalFixture) = |fixture| {
+        fixture.bench.settle();
+        fixture.bench.close(fixture.logs.remove(0));
+        fixture.bench.dir.stop(1).unwrap();
     };
-    let lower: fn(&mut WalFixture) = |site| {
-        site.bench.dir.allow_write_ahead_log(false);
-        assert!(site.bench.dir.uses_write_ahead_log());
-        site.bench.dir.run_pending();
-        assert!(!site.bench.dir.uses_write_ahead_log());
+    let lower: fn(&mut WalFixture) = |fixture| {
+        fixture.bench.dir.allow_write_ahead_log(false);
+        assert!(fixture.bench.dir.uses_write_ahead_log());
+        fixture.bench.dir.run_pending();
+        assert!(!fixture.bench.dir.uses_write_ahead_log());
     };
     for end in [stop, stop_when_idle, lower] {
-        let mut site = WalFixture::with_logs(1);
-        site.append_and_flush("kept");
-        end(&mut site);
-        site.disk.crash(0);
-        assert!(wal_files(&site.disk).is_empty() && is_readable_by_earlier_releases(&site.disk));
+        let mut fixture = WalFixture::with_logs(1);
+        fixture.append_and_flush("kept");
+        end(&mut fixture);
+        fixture.disk.crash(0);
+        assert!(
+            wal_files(&fixture.disk).is_empty() && is_readable_by_earlier_releases(&fixture.disk)
+        );
         assert_eq!(
-            values_without_setup_records(&restart_without_wal(&site.disk).1),
+            values_without_setup_records(&restart_without_wal(&fixture.disk).1),
             ["kept"]
         );
     }
@@ -207,29 +213,32 @@ fn a_clean_stop_or_disabling_the_wal_lets_earlier_releases_open_the_directory() 
 
 #[test]
 fn a_purge_removes_wal_entries_that_a_failed_close_left_behind() {
-    let mut site = WalFixture::with_logs(1);
-    site.append_and_flush("secret");
-    site.disk.spend_descriptors(true);
-    site.bench.dir.close(site.logs.remove(0), Box::new(drop));
-    site.bench.dir.run_pending();
-    site.disk.spend_descriptors(false);
-    assert!(site.wal_contains("secret"));
-    site.bench.dir.purge(key(0));
-    site.bench.dir.run_pending();
-    assert!(site.bench.dir.log(key(0)).is_none() && !site.wal_contains("secret"));
+    let mut fixture = WalFixture::with_logs(1);
+    fixture.append_and_flush("secret");
+    fixture.disk.spend_descriptors(true);
+    fixture
+        .bench
+        .dir
+        .close(fixture.logs.remove(0), Box::new(drop));
+    fixture.bench.dir.run_pending();
+    fixture.disk.spend_descriptors(false);
+    assert!(fixture.wal_contains("secret"));
+    fixture.bench.dir.purge(key(0));
+    fixture.bench.dir.run_pending();
+    assert!(fixture.bench.dir.log(key(0)).is_none() && !fixture.wal_contains("secret"));
 }
 
 #[test]
 fn a_log_renamed_to_a_stray_directory_keeps_its_flushed_records() {
     for seed in 0..10 {
-        let mut site = WalFixture::with_logs(1);
-        site.append_and_flush("kept");
-        let dir = &site.bench.dir;
-        dir.set_aside(key(0), site.logs.pop(), Box::new(Result::unwrap));
+        let mut fixture = WalFixture::with_logs(1);
+        fixture.append_and_flush("kept");
+        let dir = &fixture.bench.dir;
+        dir.set_aside(key(0), fixture.logs.pop(), Box::new(Result::unwrap));
         dir.run_pending();
-        site.disk.crash(seed);
+        fixture.disk.crash(seed);
         let stray = format!("{DATA_DIR}/{}/{:020}.log", dir.strays()[0].1, 0);
-        let bytes = site.disk.read(Path::new(&stray)).unwrap();
+        let bytes = fixture.disk.read(Path::new(&stray)).unwrap();
         assert!(find_text_in_bytes("kept", &bytes).is_some(), "seed {seed}");
     }
 }
@@ -240,42 +249,42 @@ fn a_log_renamed_to_a_stray_directory_keeps_its_flushed_records() {
 #[test]
 fn after_a_failed_sync_no_flush_succeeds_and_the_wal_is_kept() {
     for is_retiring in [false, true] {
-        let mut site = WalFixture::with_logs(1);
-        site.append_and_flush("kept");
-        site.disk.fail_next_syncs(1);
+        let mut fixture = WalFixture::with_logs(1);
+        fixture.append_and_flush("kept");
+        fixture.disk.fail_next_syncs(1);
         if is_retiring {
-            site.bench.dir.allow_write_ahead_log(false);
-            site.bench.dir.run_pending();
+            fixture.bench.dir.allow_write_ahead_log(false);
+            fixture.bench.dir.run_pending();
         } else {
-            site.append_and_request_flush("refused");
-            site.bench.dir.run_pending();
-            let events = site.bench.events.of(key(0));
+            fixture.append_and_request_flush("refused");
+            fixture.bench.dir.run_pending();
+            let events = fixture.bench.events.of(key(0));
             assert_eq!(events.last(), Some(&LogEvent::FlushFailed));
         }
-        site.bench.settle();
-        assert!(site.bench.dir.stop(1).is_err());
+        fixture.bench.settle();
+        assert!(fixture.bench.dir.stop(1).is_err());
         assert_eq!(
-            site.logs[0].flushed_end(),
+            fixture.logs[0].flushed_end(),
             offset(SETUP_RECORDS_PER_LOG + 1)
         );
-        assert!(site.wal_contains("kept"));
+        assert!(fixture.wal_contains("kept"));
     }
 }
 
 #[test]
 fn a_flush_succeeds_even_if_the_disk_is_too_full_for_the_wal() {
-    let mut site = WalFixture::with_logs(1);
-    site.append_and_request_flush(&"long".repeat(500));
-    site.disk.limit_space(Some(1000));
-    site.bench.dir.run_pending();
-    assert_eq!(site.logs[0].flushed_end(), site.logs[0].log_end());
-    assert!(wal_files(&site.disk).is_empty());
-    site.disk.limit_space(None);
-    site.bench.clock.advance(Duration::from_secs(2));
-    site.bench.dir.run_pending();
-    site.append_and_flush("asks for a file");
-    site.append_and_flush("again");
-    assert!(site.wal_contains("again"));
+    let mut fixture = WalFixture::with_logs(1);
+    fixture.append_and_request_flush(&"long".repeat(500));
+    fixture.disk.limit_space(Some(1000));
+    fixture.bench.dir.run_pending();
+    assert_eq!(fixture.logs[0].flushed_end(), fixture.logs[0].log_end());
+    assert!(wal_files(&fixture.disk).is_empty());
+    fixture.disk.limit_space(None);
+    fixture.bench.clock.advance(Duration::from_secs(2));
+    fixture.bench.dir.run_pending();
+    fixture.append_and_flush("asks for a file");
+    fixture.append_and_flush("again");
+    assert!(fixture.wal_contains("again"));
 }
 
 #[test]
@@ -295,29 +304,35 @@ fn a_replay_on_a_full_disk_fails_and_keeps_the_wal_files() {
 /// instead of creating a new write-ahead file and syncing that.
 #[test]
 fn a_flush_of_many_logs_creates_a_missing_wal_file_at_once() {
-    let mut site = WalFixture::with_logs(100);
-    site.append_and_flush("before");
-    site.bench.close(site.logs.remove(0));
-    assert!(wal_files(&site.disk).is_empty());
-    assert_eq!(site.append_and_flush("after"), 2);
+    let mut fixture = WalFixture::with_logs(100);
+    fixture.append_and_flush("before");
+    fixture.bench.close(fixture.logs.remove(0));
+    assert!(wal_files(&fixture.disk).is_empty());
+    assert_eq!(fixture.append_and_flush("after"), 2);
 }
 
 /// Regression: compacting a log that had write-ahead entries forced the removal of all write-ahead files. The removal is unnecessary if the
 /// entries belong to the active segment, which the cleaner does not modify.
 #[test]
 fn compaction_keeps_the_wal_entries_of_the_active_segment() {
-    let mut site = WalFixture::with_logs(1);
-    site.logs[0].set_config(compaction::config());
-    site.append_and_flush(&"rolls".repeat(160));
-    site.append_and_flush("active");
-    assert!(site.wal_contains("active"));
-    let log = &mut site.logs[0];
-    compaction::clean_with(log, &site.bench, &compaction::cleaner_tools(), |_, _, _| {}).unwrap();
+    let mut fixture = WalFixture::with_logs(1);
+    fixture.logs[0].set_config(compaction::config());
+    fixture.append_and_flush(&"rolls".repeat(160));
+    fixture.append_and_flush("active");
+    assert!(fixture.wal_contains("active"));
+    let log = &mut fixture.logs[0];
+    compaction::clean_with(
+        log,
+        &fixture.bench,
+        &compaction::cleaner_tools(),
+        |_, _, _| {},
+    )
+    .unwrap();
     assert_ne!(
-        site.disk.read(&first_segment_path(0)),
-        Some(site.synced_segment.clone())
+        fixture.disk.read(&first_segment_path(0)),
+        Some(fixture.synced_segment.clone())
     );
-    assert!(site.wal_contains("active"));
+    assert!(fixture.wal_contains("active"));
 }
 
 /// Under load, two write-ahead files exist at once. New entries go to the new file. The old file stays until the segments that its entries
@@ -328,16 +343,16 @@ fn a_power_failure_while_two_wal_files_exist_loses_nothing() {
     type DiskSnapshots = Arc<Mutex<Vec<(SimDisk, Offset)>>>;
     /// Appends to every log and then queues itself again as an I/O job, until the logs reach offset 20. The flushes thus interleave
     /// with the removal of the old write-ahead file.
-    /// Whenever it finds two `.wal` files (four files, counting their `.live` markers), it first adds a copy of the disk to `moments`.
+    /// Whenever it finds two `.wal` files (four files, counting their `.live` markers), it first adds a copy of the disk to `snapshots`.
     fn snapshot_disk_while_appending(
         bench: Arc<Bench>,
         disk: SimDisk,
         mut logs: Vec<PartitionLog>,
-        moments: DiskSnapshots,
+        snapshots: DiskSnapshots,
     ) {
         if wal_files(&disk).len() == 4 {
-            let moment = (disk.fork(), logs[0].flushed_end());
-            moments.lock().unwrap().push(moment);
+            let snapshot = (disk.fork(), logs[0].flushed_end());
+            snapshots.lock().unwrap().push(snapshot);
         }
         if logs[0].log_end() == offset(20) {
             return;
@@ -347,17 +362,17 @@ fn a_power_failure_while_two_wal_files_exist_loses_nothing() {
             log.request_flush();
         }
         let same = Arc::clone(&bench);
-        let next = move |_| snapshot_disk_while_appending(bench, disk, logs, moments);
+        let next = move |_| snapshot_disk_while_appending(bench, disk, logs, snapshots);
         same.dir.look_up(key(0), Box::new(next));
     }
-    let site = WalFixture::with_logs(70);
-    let bench = Arc::new(site.bench);
-    let moments = DiskSnapshots::default();
-    snapshot_disk_while_appending(bench.clone(), site.disk, site.logs, moments.clone());
+    let fixture = WalFixture::with_logs(70);
+    let bench = Arc::new(fixture.bench);
+    let snapshots = DiskSnapshots::default();
+    snapshot_disk_while_appending(bench.clone(), fixture.disk, fixture.logs, snapshots.clone());
     bench.dir.run_pending();
-    let moments = moments.lock().unwrap();
-    assert!(moments.len() >= 3, "{}", moments.len());
-    for (seed, (disk, flushed)) in (0..).zip(moments.iter()) {
+    let snapshots = snapshots.lock().unwrap();
+    assert!(snapshots.len() >= 3, "{}", snapshots.len());
+    for (seed, (disk, flushed)) in (0..).zip(snapshots.iter()) {
         disk.crash(seed);
         let (bench, _log) = restart_without_wal(disk);
         for (key, state) in bench.dir.logs() {
@@ -428,31 +443,35 @@ fn a_replay_restores_wal_records_into_a_missing_segment() {
 #[test]
 fn the_log_end_offset_survives_the_loss_of_a_new_segment_file() {
     for seed in 0..10 {
-        let mut site = WalFixture::with_logs(1);
-        site.logs = vec![site.bench.create(key(1), &small_config()).unwrap()];
-        site.append_and_flush("synced");
-        site.append_and_flush("in an entry");
-        site.disk.crash(seed);
-        site.disk.lose(&first_segment_path(1));
-        let state = restart_without_wal(&site.disk).0.dir.log(key(1)).unwrap();
+        let mut fixture = WalFixture::with_logs(1);
+        fixture.logs = vec![fixture.bench.create(key(1), &small_config()).unwrap()];
+        fixture.append_and_flush("synced");
+        fixture.append_and_flush("in an entry");
+        fixture.disk.crash(seed);
+        fixture.disk.lose(&first_segment_path(1));
+        let state = restart_without_wal(&fixture.disk)
+            .0
+            .dir
+            .log(key(1))
+            .unwrap();
         assert_eq!(state.log_end, offset(2), "seed {seed}");
     }
 }
 
 #[test]
 fn a_replay_restores_no_expired_segment_even_with_an_outdated_journal() {
-    let mut site = WalFixture::with_logs(1);
-    site.append_and_flush("expired");
+    let mut fixture = WalFixture::with_logs(1);
+    fixture.append_and_flush("expired");
     let journal = Path::new(DATA_DIR).join(journal::FILE_NAME);
-    let outdated = site.disk.read(&journal).unwrap();
+    let outdated = fixture.disk.read(&journal).unwrap();
     let next_year = arrival().now.saturating_add(Duration::from_hours(365 * 24));
-    site.logs[0].apply_retention(next_year, offset(SETUP_RECORDS_PER_LOG + 1));
-    site.append_and_flush("kept");
-    assert!(site.wal_contains("expired"));
-    site.disk.kill();
-    site.disk.plant(&journal, outdated);
+    fixture.logs[0].apply_retention(next_year, offset(SETUP_RECORDS_PER_LOG + 1));
+    fixture.append_and_flush("kept");
+    assert!(fixture.wal_contains("expired"));
+    fixture.disk.kill();
+    fixture.disk.plant(&journal, outdated);
     let kept = (i64::from(SETUP_RECORDS_PER_LOG) + 1, "kept".to_owned());
-    assert_eq!(contents(&restart_without_wal(&site.disk).1), [kept]);
+    assert_eq!(contents(&restart_without_wal(&fixture.disk).1), [kept]);
 }
 
 #[test]
@@ -484,21 +503,23 @@ fn wal_damage_that_loses_records_marks_the_log_as_possibly_incomplete() {
 /// after it in the segment file.
 #[test]
 fn the_wal_is_replayed_even_if_the_partition_journal_is_damaged() {
-    let mut site = WalFixture::with_logs(1);
-    site.append_and_flush("deleted");
-    site.append_and_flush("kept");
-    site.logs[0].advance_log_start(offset(SETUP_RECORDS_PER_LOG + 1));
-    site.bench.create(key(1), &small_config()).unwrap();
-    site.bench.create(key(2), &small_config()).unwrap();
-    site.disk.kill();
-    site.disk.plant(&first_segment_path(0), site.synced_segment);
+    let mut fixture = WalFixture::with_logs(1);
+    fixture.append_and_flush("deleted");
+    fixture.append_and_flush("kept");
+    fixture.logs[0].advance_log_start(offset(SETUP_RECORDS_PER_LOG + 1));
+    fixture.bench.create(key(1), &small_config()).unwrap();
+    fixture.bench.create(key(2), &small_config()).unwrap();
+    fixture.disk.kill();
+    fixture
+        .disk
+        .plant(&first_segment_path(0), fixture.synced_segment);
     let journal = Path::new(DATA_DIR).join(journal::FILE_NAME);
-    site.disk.corrupt(&journal, |bytes| {
+    fixture.disk.corrupt(&journal, |bytes| {
         let in_last_but_one_record = bytes.len() - 100;
         bytes[in_last_but_one_record] ^= 1;
     });
     let kept = (i64::from(SETUP_RECORDS_PER_LOG) + 1, "kept".to_owned());
-    assert_eq!(contents(&restart_without_wal(&site.disk).1), [kept]);
+    assert_eq!(contents(&restart_without_wal(&fixture.disk).1), [kept]);
 }
 
 #[test]
