@@ -32,7 +32,7 @@ pub(crate) struct MemberRecord {
 }
 
 /// The members of the quorum. `voters` holds one set of node ids, or the old and the new set during a membership change (joint consensus).
-/// A member that is in no voter set is a learner.
+/// A member that is in no voter set is an observer.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MembershipRecord {
     pub(crate) voters: Vec<Vec<u64>>,

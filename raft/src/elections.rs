@@ -14,9 +14,9 @@
 //! - A leader is *unfit* if its disk is full or it is leaving the quorum. It then pauses its heartbeats, so that the other voters elect a
 //!   new leader.
 
-mod silence;
-mod standing;
+mod timer;
 mod unfit_leader;
+mod voter_status;
 mod voting;
 
 use std::sync::Arc;
@@ -32,9 +32,9 @@ use crate::engine::{Engine, FatalEngineError};
 use crate::log::LogStore;
 use crate::types::{DirectoryId, NodeId};
 
-pub(crate) use silence::{ElectionTimer, TimerSuspensionGuard};
-pub(crate) use standing::VoterStatus;
+pub(crate) use timer::{ElectionTimer, TimerSuspensionGuard};
 use unfit_leader::HeartbeatPauseSchedule;
+pub(crate) use voter_status::VoterStatus;
 pub(crate) use voting::OPENRAFT_LEADER_LEASE;
 
 /// How often a leader checks whether it should let another voter lead. It should if its disk is full or it is leaving the quorum.
@@ -53,7 +53,7 @@ pub(crate) struct ElectionDriver {
     pub(crate) node: NodeId,
     pub(crate) directory: DirectoryId,
     pub(crate) timing: Timing,
-    pub(crate) silence: ElectionTimer,
+    pub(crate) election_timer: ElectionTimer,
     pub(crate) log: LogStore,
     /// Whether this node is the leader and has paused its heartbeats so that another voter is elected.
     pub(crate) are_heartbeats_paused: Arc<AtomicBool>,
@@ -97,12 +97,12 @@ impl ElectionDriver {
 
     /// Runs until openraft stops. Starts a pre-vote when a voter's election timeout expires, and pauses or resumes a leader's heartbeats.
     pub(crate) async fn run(self, engine: Engine) {
-        let mut unfit = HeartbeatPauseSchedule::default();
+        let mut pause_schedule = HeartbeatPauseSchedule::default();
         let mut was_busy = false;
         // This call fails only when openraft has stopped.
         while let Ok((state, status)) = self.read_role_and_voter_status(&engine).await {
             if state == ServerState::Leader {
-                self.pause_or_resume_heartbeats_then_wait(&engine, &mut unfit, status)
+                self.run_leader_step(&engine, &mut pause_schedule, status)
                     .await;
                 continue;
             }
@@ -114,28 +114,31 @@ impl ElectionDriver {
                     Duration::ZERO
                 }
             };
-            self.silence
+            self.election_timer
                 .wait_for_timeout(&self.timing, longer, || {
-                    self.log.write_timer().longer_of_last_and_current_write()
+                    self.log.write_timer().observed_write_time()
                 })
                 .await;
-            let asked = Instant::now();
+            let timed_out_at = Instant::now();
             let Ok((state, status)) = self.read_role_and_voter_status(&engine).await else {
                 return;
             };
-            if self.silence.is_suspended_or_restarted_since(asked) {
+            if self
+                .election_timer
+                .is_suspended_or_restarted_since(timed_out_at)
+            {
                 was_busy = false;
                 continue;
             }
             // If openraft was slow to report its status, it may be busy with a call from a live leader. So restart the timer instead of
             // starting an election. Never do so twice in a row, or a node on a permanently slow machine would never start an election.
-            let is_busy = asked.elapsed() > self.timing.heartbeat;
+            let is_busy = timed_out_at.elapsed() > self.timing.heartbeat;
             if !status.may_be_candidate() || (is_busy && !was_busy) {
                 was_busy = is_busy;
-                self.silence.restart();
+                self.election_timer.restart();
             } else if state != ServerState::Leader {
                 was_busy = false;
-                self.silence.note_pre_vote_started();
+                self.election_timer.note_pre_vote_started();
                 if voting::start_pre_vote(&engine).await.is_err() {
                     return;
                 }
@@ -145,18 +148,18 @@ impl ElectionDriver {
 
     /// Pauses or resumes this leader's heartbeats: a leader that has a full disk or is leaving pauses them to provoke an election. Then
     /// waits until openraft's state changes or the next check is due.
-    async fn pause_or_resume_heartbeats_then_wait(
+    async fn run_leader_step(
         &self,
         engine: &Engine,
-        unfit: &mut HeartbeatPauseSchedule,
+        pause_schedule: &mut HeartbeatPauseSchedule,
         status: VoterStatus,
     ) {
         let is_unfit = self.is_disk_full_or_leaving() && status != VoterStatus::Alone;
         self.set_heartbeats_paused(
             engine,
-            unfit.should_pause_heartbeats(Instant::now(), is_unfit),
+            pause_schedule.should_pause_heartbeats(Instant::now(), is_unfit),
         );
-        self.silence.note_leader_alive();
+        self.election_timer.note_leader_alive();
         let mut metrics = engine.server_metrics();
         drop(metrics.borrow_and_update());
         drop(timeout(LEADER_STEP_DOWN_CHECK_INTERVAL, metrics.changed()).await);

@@ -74,7 +74,7 @@ pub enum ProposeError {
     /// must not report success.
     #[error("the outcome is unknown: the leadership ended before the command was applied")]
     OutcomeUnknown,
-    /// The command was rejected because it exceeds the size limit.
+    /// The command was refused because it exceeds the size limit.
     #[error("a command of {size} bytes is larger than {max}")]
     TooLarge {
         /// The size of the command, in bytes.
@@ -82,7 +82,7 @@ pub enum ProposeError {
         /// The limit, in bytes.
         max: usize,
     },
-    /// The command was rejected because the log's disk is full. A retry can succeed once there is space.
+    /// The command was refused because the log's disk is full. A retry can succeed once there is space.
     #[error("the disk of the quorum log is full")]
     DiskFull,
     /// The node has stopped. If it stopped during the call, the command may still be applied.
@@ -133,7 +133,7 @@ pub enum MembershipError {
     /// An earlier change is not committed yet.
     #[error("an earlier membership change is not committed yet")]
     InProgress,
-    /// The change refers to a node that is not a member. A node must be added as a learner first.
+    /// The change refers to a node that is not a member. A node must be added as an observer first.
     #[error("node {node} is not a learner yet")]
     NotALearner {
         /// The node that is not a member.

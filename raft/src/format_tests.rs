@@ -70,7 +70,7 @@ fn sample_vote() -> VoteRecord {
 #[test]
 fn a_segment_matches_its_golden_file() {
     let mut bytes = Vec::new();
-    let mut link = FrameChainState {
+    let mut chain_state = FrameChainState {
         sequence: 100,
         chain: 0x0102_0304,
     };
@@ -82,7 +82,7 @@ fn a_segment_matches_its_golden_file() {
         last: Some(log_id(4, 9)),
     };
     let mut put = |kind, durable, body: &[u8]| {
-        frame::encode(&mut bytes, &mut link, kind, durable, body);
+        frame::encode(&mut bytes, &mut chain_state, kind, durable, body);
     };
     put(Kind::Segment, 0, &archive::to_bytes(&header));
     for entry in sample_entries() {
@@ -268,15 +268,15 @@ proptest! {
     ) {
         let mut bytes = Vec::new();
         let begun = FrameChainState { sequence, chain };
-        let mut link = begun;
+        let mut chain_state = begun;
         for entry in &entries {
             let archive = archive::to_bytes(entry);
-            frame::encode(&mut bytes, &mut link, Kind::Entry, durable, &archive);
+            frame::encode(&mut bytes, &mut chain_state, Kind::Entry, durable, &archive);
         }
-        let mut link = begun;
+        let mut chain_state = begun;
         let mut position = 0;
         for entry in &entries {
-            let frame = frame::decode_and_check_chain(&bytes, position, &mut link).unwrap();
+            let frame = frame::decode_chained(&bytes, position, &mut chain_state).unwrap();
             prop_assert_eq!(frame.durable, durable);
             prop_assert_eq!(&frame.content, &Content::Entry(entry.id));
             let body = bytes::Bytes::copy_from_slice(&bytes[frame.body.clone()]);
@@ -298,12 +298,12 @@ proptest! {
         prop_assume!(chain != other);
         let mut bytes = Vec::new();
         let archive = archive::to_bytes(&entry);
-        let mut link = FrameChainState { sequence, chain };
-        frame::encode(&mut bytes, &mut link, Kind::Entry, 0, &archive);
+        let mut chain_state = FrameChainState { sequence, chain };
+        frame::encode(&mut bytes, &mut chain_state, Kind::Entry, 0, &archive);
         let mut elsewhere = FrameChainState { sequence: sequence + 1, chain };
-        prop_assert!(frame::decode_and_check_chain(&bytes, 0, &mut elsewhere).is_err());
+        prop_assert!(frame::decode_chained(&bytes, 0, &mut elsewhere).is_err());
         let mut otherwise = FrameChainState { sequence, chain: other };
-        prop_assert!(frame::decode_and_check_chain(&bytes, 0, &mut otherwise).is_err());
+        prop_assert!(frame::decode_chained(&bytes, 0, &mut otherwise).is_err());
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl RaftInner {
         if to != local {
             return Err(Refusal::NotAddressed);
         }
-        self.elections.silence.record_rpc_from_member();
+        self.elections.election_timer.record_rpc_from_member();
         // If a full disk blocks the log writer, refuse the call at once. openraft would not answer until the disk has space.
         if *self.log.watch_write_blocked().borrow() {
             return Err(Refusal::DiskFull);
@@ -78,7 +78,7 @@ impl RaftInner {
         if !is_well_formed(&request.call) {
             return Err(Refusal::Malformed);
         }
-        self.refuse_and_flag_if_logs_diverged(from.node, &request.call)?;
+        self.refuse_if_diverged(from.node, &request.call)?;
         match request.call {
             Call::Append {
                 vote,
@@ -86,7 +86,7 @@ impl RaftInner {
                 entries,
                 committed,
             } => {
-                let _hearing = self.suspend_election_timer_if_from_leader(&vote);
+                let _hearing = self.suspend_timer_for_leader(&vote);
                 let size = entries.iter().map(estimate_entry_size).sum();
                 if !entries.is_empty() && !self.log.ensure_preallocated_space(size).await {
                     return Err(Refusal::DiskFull);
@@ -102,7 +102,7 @@ impl RaftInner {
                 let answer = self.engine.append_entries(rpc).await;
                 let answer = answer.map_err(|_| Refusal::Stopped)?;
                 if covers_committed && answer.is_ok() {
-                    self.fork.clear();
+                    self.log_diverged.clear();
                 }
                 let answer = Answer::Append(to_append_answer(&answer));
                 refuse_if_later_vote_names_caller(answer, &vote, from)
@@ -136,7 +136,7 @@ impl RaftInner {
                 data,
                 is_last,
             } => {
-                let _hearing = self.suspend_election_timer_if_from_leader(&vote);
+                let _hearing = self.suspend_timer_for_leader(&vote);
                 let taken = self.receive_snapshot_piece(vote.into(), meta, offset, &data, is_last);
                 let answer = taken.await?;
                 refuse_if_later_vote_names_caller(answer, &vote, from)
@@ -153,10 +153,7 @@ impl RaftInner {
 
     /// Restarts the election timer if the caller's `vote` shows that it is a leader whose term is at least this node's term. The timer
     /// cannot expire until the returned guard is dropped.
-    fn suspend_election_timer_if_from_leader(
-        &self,
-        vote: &VoteRecord,
-    ) -> Option<TimerSuspensionGuard> {
+    fn suspend_timer_for_leader(&self, vote: &VoteRecord) -> Option<TimerSuspensionGuard> {
         let term = self
             .engine
             .server_metrics()
@@ -165,7 +162,7 @@ impl RaftInner {
             .leader_id
             .term;
         let is_leader = vote.is_committed && vote.term >= term;
-        is_leader.then(|| self.elections.silence.suspend_during_leader_call())
+        is_leader.then(|| self.elections.election_timer.suspend_during_leader_call())
     }
 }
 
@@ -192,12 +189,12 @@ fn is_well_formed(call: &Call) -> bool {
 /// vote and could lead without having been elected.
 fn refuse_if_later_vote_names_caller(
     answer: Answer,
-    asked: &VoteRecord,
+    requested: &VoteRecord,
     from: MemberIdentity,
 ) -> Result<Answer, Refusal> {
     let later = match &answer {
         Answer::Append(AppendAnswer::HigherVote(vote)) => vote,
-        Answer::Snapshot { vote } | Answer::Vote { vote, .. } if vote.term > asked.term => vote,
+        Answer::Snapshot { vote } | Answer::Vote { vote, .. } if vote.term > requested.term => vote,
         _ => return Ok(answer),
     };
     if later.voted_for == Some(from.node) {

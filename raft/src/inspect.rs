@@ -110,14 +110,14 @@ pub struct Snapshot<'a> {
 /// Iterates over the frames of a segment. The iteration ends after the first error: an incomplete write, damage, or a newer format.
 pub fn segment(bytes: &[u8]) -> impl Iterator<Item = Result<Frame, Damage>> {
     let mut position = 0;
-    let mut link: Option<FrameChainState> = None;
+    let mut chain_state: Option<FrameChainState> = None;
     let mut is_done = false;
     std::iter::from_fn(move || {
         if is_done {
             return None;
         }
-        let found = match &mut link {
-            Some(link) => frame::decode_and_check_chain(bytes, position, link),
+        let found = match &mut chain_state {
+            Some(chain_state) => frame::decode_chained(bytes, position, chain_state),
             None => frame::decode(bytes, position),
         };
         let damage = |reason| {
@@ -128,7 +128,7 @@ pub fn segment(bytes: &[u8]) -> impl Iterator<Item = Result<Frame, Damage>> {
         };
         match found {
             Ok(frame) => {
-                link = Some(FrameChainState {
+                chain_state = Some(FrameChainState {
                     sequence: frame.sequence + 1,
                     chain: frame.checksum,
                 });

@@ -9,7 +9,7 @@
 //! - Invariant Q4: votes and entries are synced before they are acknowledged, so a power failure cannot undo them.
 //!
 //! A broken invariant, a failed sync or damage to durable data stops the node (see [`Raft::fatal`]). A node with a full disk keeps running:
-//! it rejects new commands, and uses the log's preallocated space for votes and elections.
+//! it refuses new commands, and uses the log's preallocated space for votes and elections.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 

@@ -2,7 +2,7 @@
 //! that they report. Pure: it uses no I/O and no clock.
 //!
 //! - A voter is identified by its node id *and its directory id*. When a disk is replaced, the leader removes the old voter, adds the node
-//!   as a learner, and promotes it once it has caught up.
+//!   as an observer, and promotes it once it has caught up.
 //! - The leader makes one change at a time. It removes a replaced voter only if the other voters that answer are a majority of all voters.
 //!   Otherwise the change could not be committed, and would block all later entries.
 //! - A change that a previous leader left unfinished is completed first. Until then, commits need a majority of both the old and the new
@@ -28,7 +28,7 @@ pub use seats::{Seating, Step, are_voters_chosen};
 
 /// A member that has not answered for this long does not count as healthy.
 const UNRESPONSIVE_MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of entries by which a learner may lag behind the leader and still be promoted to voter.
+/// The maximum number of entries by which an observer may lag behind the leader and still be promoted to voter.
 const PROMOTION_LAG_MAX: u64 = 100;
 
 /// A node that is currently reachable, with the directory id and the address that the node reports.
@@ -43,7 +43,7 @@ pub struct Seen {
 /// The nodes that must stop being voters or leave the quorum, whether or not they are reachable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leaving {
-    /// The nodes that must not vote, but remain learners.
+    /// The nodes that must not vote, but remain observers.
     pub votes: BTreeSet<NodeId>,
     /// The nodes that must leave the membership altogether.
     pub members: BTreeSet<NodeId>,
@@ -64,15 +64,15 @@ pub fn is_vote_due(voter_count: usize, waiting_count: usize) -> bool {
 /// The next change of the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Adds a node as a learner.
+    /// Adds a node as an observer.
     AddLearner(Seen),
-    /// Removes a learner whose disk was replaced, so that it can be added again with its new directory id.
+    /// Removes an observer whose disk was replaced, so that it can be added again with its new directory id.
     RemoveLearner(NodeId),
-    /// Removes a learner that is leaving the quorum.
+    /// Removes an observer that is leaving the quorum.
     Dismiss(NodeId),
     /// Sets the voters. Former voters that are not in the set leave the membership.
     Voters(BTreeSet<NodeId>),
-    /// Sets the voters. Former voters that are not in the set become learners.
+    /// Sets the voters. Former voters that are not in the set become observers.
     FewerVotes(BTreeSet<NodeId>),
     /// Changes a member's address and keeps its directory id.
     Address(NodeId, String),
@@ -83,7 +83,7 @@ pub enum Change {
 pub fn next_change(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Change> {
     if let [_, .., after] = &metrics.voter_sets[..] {
         // Two voter sets (joint consensus) mean that a membership change is unfinished, so finish it. If this node, the leader, is not
-        // among the new voters, use `Change::Voters`, which removes it from the membership. `Change::FewerVotes` would make it a learner,
+        // among the new voters, use `Change::Voters`, which removes it from the membership. `Change::FewerVotes` would make it an observer,
         // and openraft would let it keep leading.
         let after = after.clone();
         let stays = after.contains(&metrics.node);
@@ -116,7 +116,7 @@ fn plan_demotion_of_leaving_voters(
         return None;
     }
     if after.len() % 2 == 0 {
-        if let Some(next) = promotable_learners(metrics, seen, leaving).first() {
+        if let Some(next) = promotable_observers(metrics, seen, leaving).first() {
             after.insert(*next);
         } else if after.len() > 2 {
             // Demote one more voter to keep the number of voters odd. Prefer a voter that does not answer.
@@ -125,11 +125,11 @@ fn plan_demotion_of_leaving_voters(
             after.retain(|node| Some(*node) != last);
         }
     }
-    has_majority_of_old_and_new_voters(metrics, &after).then_some(Change::FewerVotes(after))
+    has_joint_majority(metrics, &after).then_some(Change::FewerVotes(after))
 }
 
 /// Whether a majority of the current voters has responded recently, and also a majority of `after`, the voters after a proposed change.
-fn has_majority_of_old_and_new_voters(metrics: &Metrics, after: &BTreeSet<NodeId>) -> bool {
+fn has_joint_majority(metrics: &Metrics, after: &BTreeSet<NodeId>) -> bool {
     let healthy = |set: &BTreeSet<NodeId>| {
         set.iter()
             .filter(|node| is_healthy(metrics, **node))
@@ -141,7 +141,7 @@ fn has_majority_of_old_and_new_voters(metrics: &Metrics, after: &BTreeSet<NodeId
         .all(|set| healthy(set) > set.len() / 2)
 }
 
-fn promotable_learners(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> BTreeSet<NodeId> {
+fn promotable_observers(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> BTreeSet<NodeId> {
     let has_same_disk = |seen: &&Seen| {
         let known = metrics.observers.get(&seen.node);
         known.is_some_and(|known| known.directory == seen.member.directory)
@@ -180,9 +180,9 @@ fn next_change_for_node(
     match metrics.observers.get(&node) {
         None if leaving.members.contains(&node) => None,
         None => Some(Change::AddLearner(seen.clone())),
-        Some(learner) if !has_same_disk(learner) => Some(Change::RemoveLearner(node)),
+        Some(observer) if !has_same_disk(observer) => Some(Change::RemoveLearner(node)),
         Some(_) => {
-            let ready = promotable_learners(metrics, all, leaving);
+            let ready = promotable_observers(metrics, all, leaving);
             let is_odd = metrics.voters.len() % 2 == 1;
             let needed = if is_odd && metrics.voters.len() > 2 {
                 2
@@ -433,7 +433,7 @@ mod tests {
         metrics.membership_at = near.log_end;
         let none = next_change_with_none_leaving(&metrics, &wiped);
         assert_eq!(none, None, "it does not know yet that it may vote");
-        // Node 3 loses its disk again before it is promoted to voter. It now reports another disk, 8, so its learner entry is removed.
+        // Node 3 loses its disk again before it is promoted to voter. It now reports another disk, 8, so its observer entry is removed.
         let again = Some(Change::RemoveLearner(NodeId(3)));
         assert_eq!(
             next_change_with_none_leaving(&metrics, &[reachable_node_with_disk(3, 8)]),
@@ -640,7 +640,7 @@ mod tests {
         );
         let taken = next_change(&metrics, &seen, &leaving_nodes(&[3], &[]));
         assert_eq!(taken, Some(demotion_of_all_except(&[1, 2, 4])));
-        // The learner is leaving too, so it cannot replace the voter.
+        // The observer is leaving too, so it cannot replace the voter.
         let taken = next_change(&metrics, &seen, &leaving_nodes(&[3, 4], &[]));
         assert_eq!(taken, Some(demotion_of_all_except(&[1, 2])));
         let gone = next_change(&metrics, &seen, &leaving_nodes(&[], &[4]));

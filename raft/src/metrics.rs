@@ -29,7 +29,7 @@ pub struct Metrics {
     /// The voters, normally as one set. During a membership change there are two sets, first the old voters and then the new ones, and a
     /// commit needs a majority of each. A new leader that finds two sets must complete the change by proposing the second as the voters.
     pub voter_sets: Vec<BTreeSet<NodeId>>,
-    /// The learners, which Kafka calls observers.
+    /// The observers, which openraft calls learners.
     pub observers: BTreeMap<NodeId, Member>,
     /// The index of the entry that set the current membership, or `None` if there is no membership yet.
     pub membership_at: Option<LogIndex>,

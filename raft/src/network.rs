@@ -6,7 +6,7 @@
 //!
 //! An observer never starts an election, so the leader sends it heartbeats less often. New entries and commits are sent to it at once.
 
-mod line;
+mod peer_client;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -33,7 +33,7 @@ use crate::log::LogStore;
 use crate::ports::{CallClass, Transport};
 use crate::rpc::{Answer, AppendAnswer, Call, MemberIdentity, Refusal};
 use crate::types::{ClusterId, Member, NodeId, Peer};
-use line::{CallError, PeerClient};
+use peer_client::{CallError, PeerClient};
 
 /// The backoff after a call that did not reach a voter.
 const UNREACHABLE_VOTER_BACKOFF: Duration = Duration::from_millis(20);
@@ -60,10 +60,10 @@ pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) cluster: ClusterId,
     pub(crate) local: MemberIdentity,
-    pub(crate) contacts: Arc<PeerAnswerTracker>,
+    pub(crate) peer_answers: Arc<PeerAnswerTracker>,
     /// The interval between a leader's heartbeats.
     pub(crate) heartbeat: Duration,
-    pub(crate) silence: ElectionTimer,
+    pub(crate) election_timer: ElectionTimer,
     /// Whether this node is the leader and has paused its heartbeats so that another voter is elected.
     pub(crate) are_heartbeats_paused: Arc<AtomicBool>,
     /// openraft's metrics, which show whether a peer is a voter. Set once openraft has started.
@@ -133,7 +133,7 @@ impl RaftNetworkFactory<Types> for Network {
 
 impl Network {
     /// Asks a voter to stand for election, and returns whether it agreed.
-    pub(crate) async fn ask_to_start_election(
+    pub(crate) async fn request_election(
         &self,
         target: NodeId,
         node: &Member,
@@ -141,13 +141,13 @@ impl Network {
     ) -> bool {
         let is_standing = self
             .new_connection(target, node)
-            .ask_to_start_election(vote)
+            .request_election(vote)
             .await;
         matches!(is_standing, Ok(true))
     }
 
     fn new_connection(&self, target: NodeId, node: &Member) -> Connection {
-        let line = PeerClient {
+        let peer_client = PeerClient {
             network: self.clone(),
             peer: Peer {
                 id: target,
@@ -155,7 +155,7 @@ impl Network {
             },
         };
         Connection {
-            line: Arc::new(line),
+            peer_client: Arc::new(peer_client),
             is_for_heartbeats: false,
             heartbeats: JoinSet::new(),
             pause: Duration::ZERO,
@@ -165,7 +165,7 @@ impl Network {
 
 /// The client through which openraft calls one peer.
 pub(crate) struct Connection {
-    line: Arc<PeerClient>,
+    peer_client: Arc<PeerClient>,
     is_for_heartbeats: bool,
     /// The tasks of the extra heartbeats, which are sent while openraft's own heartbeat is waiting for its response.
     heartbeats: JoinSet<()>,
@@ -180,8 +180,8 @@ fn is_observer(server: &ServerMetrics, node: NodeId) -> bool {
 
 impl Connection {
     async fn send_heartbeat(&mut self, vote: &Vote, call: Call) -> Result<Answer, CallError> {
-        let (line, peer) = (&self.line, self.line.peer.id);
-        if let Some(mut server) = line.network.server.get().cloned() {
+        let (peer_client, peer) = (&self.peer_client, self.peer_client.peer.id);
+        if let Some(mut server) = peer_client.network.server.get().cloned() {
             let is_voter = async {
                 while is_observer(&server.borrow_and_update(), peer)
                     && server.changed().await.is_ok()
@@ -193,13 +193,13 @@ impl Connection {
                 .await
                 .is_err()
             {
-                return line.call(CallClass::Consensus, call).await;
+                return peer_client.call(CallClass::Consensus, call).await;
             }
         }
         tokio::select! {
             biased;
-            answer = line.call(CallClass::Consensus, call) => answer,
-            never = line.repeat_heartbeats(vote, &mut self.heartbeats) => match never {},
+            answer = peer_client.call(CallClass::Consensus, call) => answer,
+            never = peer_client.repeat_heartbeats(vote, &mut self.heartbeats) => match never {},
         }
     }
 
@@ -216,7 +216,7 @@ impl Connection {
                 data: piece.to_vec(),
                 is_last: after.is_empty(),
             };
-            let answer = self.line.call(CallClass::Snapshot, call).await?;
+            let answer = self.peer_client.call(CallClass::Snapshot, call).await?;
             // Any answer but `Snapshot` is an error, even `SnapshotMismatch`. openraft then resends the snapshot from the start.
             let Answer::Snapshot { vote: theirs } = answer else {
                 return Err(CallError::OtherAnswer);
@@ -230,9 +230,9 @@ impl Connection {
         }
     }
 
-    async fn ask_to_start_election(&self, vote: &Vote) -> Result<bool, CallError> {
+    async fn request_election(&self, vote: &Vote) -> Result<bool, CallError> {
         let call = Call::Stand { vote: vote.into() };
-        match self.line.call(CallClass::Consensus, call).await? {
+        match self.peer_client.call(CallClass::Consensus, call).await? {
             Answer::Stand { is_standing } => Ok(is_standing),
             _ => Err(CallError::OtherAnswer),
         }
@@ -243,7 +243,7 @@ impl Connection {
             vote: (&rpc.vote).into(),
             last: rpc.last_log_id.map(Into::into),
         };
-        match self.line.call(CallClass::Consensus, call).await {
+        match self.peer_client.call(CallClass::Consensus, call).await {
             Ok(Answer::PreVote { is_granted }) => Ok(is_granted),
             // A peer on an older release cannot decode a pre-vote. Count the pre-vote as granted; the peer still decides in the real vote.
             Err(CallError::Refused(Refusal::Malformed)) => Ok(true),
@@ -276,7 +276,7 @@ impl RaftNetworkV2<Types> for Connection {
         let answer = if self.is_for_heartbeats {
             self.send_heartbeat(&rpc.vote, call).await?
         } else {
-            self.line.call(CallClass::Snapshot, call).await?
+            self.peer_client.call(CallClass::Snapshot, call).await?
         };
         match (answer, rpc.prev_log_id) {
             (Answer::Append(AppendAnswer::Success), _) => Ok(Ok(rpc.last_log_id())),
@@ -318,7 +318,12 @@ impl RaftNetworkV2<Types> for Connection {
         // granted pre-vote and ask again, so that another voter can be elected first. A new quorum skips the delay, because none of its
         // nodes has been contacted yet.
         let has_had_leader = rpc.last_log_id.is_some_and(|id| id.index > 0);
-        let may_be_clone = has_had_leader && !self.line.network.silence.was_called_by_member();
+        let may_be_clone = has_had_leader
+            && !self
+                .peer_client
+                .network
+                .election_timer
+                .was_called_by_member();
         let mut is_granted = self.request_pre_vote(&rpc).await?;
         if is_granted && may_be_clone {
             sleep(PRE_VOTE_RECHECK_DELAY).await;
@@ -338,8 +343,8 @@ impl RaftNetworkV2<Types> for Connection {
         rpc: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let silence = &self.line.network.silence;
-        silence.record_candidacy_in_term(rpc.vote.leader_id.term);
+        let election_timer = &self.peer_client.network.election_timer;
+        election_timer.record_candidacy_in_term(rpc.vote.leader_id.term);
         let call = Call::Vote {
             vote: (&rpc.vote).into(),
             last: rpc.last_log_id.map(Into::into),
@@ -348,7 +353,7 @@ impl RaftNetworkV2<Types> for Connection {
             vote,
             is_granted,
             last,
-        } = self.line.call(CallClass::Consensus, call).await?
+        } = self.peer_client.call(CallClass::Consensus, call).await?
         else {
             return Err(CallError::OtherAnswer.into());
         };
@@ -357,7 +362,7 @@ impl RaftNetworkV2<Types> for Connection {
         // it. Skip that if the peer already follows a leader (`is_committed`), because the refusal may then have nothing to do with the
         // logs.
         if !is_granted && !vote.is_committed {
-            silence.note_vote_refused(last.cmp(&rpc.last_log_id));
+            election_timer.note_vote_refused(last.cmp(&rpc.last_log_id));
         }
         Ok(VoteResponse::new(Vote::from(vote), last, is_granted))
     }
@@ -369,16 +374,16 @@ impl RaftNetworkV2<Types> for Connection {
         request: TransferLeaderRequest<Types>,
         _: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        if *request.to_node_id() == self.line.peer.id {
+        if *request.to_node_id() == self.peer_client.peer.id {
             // This peer is the chosen next leader, so ask it to start an election. If it declines, the voters hold an ordinary election.
-            self.ask_to_start_election(request.from_leader()).await?;
+            self.request_election(request.from_leader()).await?;
         }
         Ok(Ok(()))
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        let server = self.line.network.server.get();
-        let peer = self.line.peer.id;
+        let server = self.peer_client.network.server.get();
+        let peer = self.peer_client.peer.id;
         let least = if server.is_some_and(|server| is_observer(&server.borrow_watched(), peer)) {
             UNREACHABLE_OBSERVER_BACKOFF
         } else {

@@ -64,8 +64,8 @@ pub(crate) struct RaftInner {
     pub(crate) log: LogStore,
     pub(crate) elections: ElectionDriver,
     /// The received part of the snapshot that a leader is sending.
-    pub(crate) pieces: Mutex<SnapshotAssembler>,
-    pub(crate) fork: LogDivergedFlag,
+    pub(crate) snapshot_assembler: Mutex<SnapshotAssembler>,
+    pub(crate) log_diverged: LogDivergedFlag,
     snapshots: SnapshotStore,
     pub(crate) network: Network,
     /// Each proposal in progress holds this lock in shared mode. A leadership transfer takes it exclusively.
@@ -150,14 +150,14 @@ impl Raft {
         let covered = machine.last_applied().map(|id| id.index);
         repair::check_snapshot_includes_purged_entries(&dir, log.last_purged_index(), covered)?;
         if let Some(snapshot) = machine.last_applied() {
-            let replaced = log.discard_entries_superseded_by_snapshot(snapshot).await;
+            let replaced = log.align_with_snapshot(snapshot).await;
             replaced.map_err(|source| StartError::Io {
                 action: "remove the entries that a snapshot replaces from",
                 path: dir.join(LOG_DIR),
                 source,
             })?;
         }
-        let silence = ElectionTimer::new();
+        let election_timer = ElectionTimer::new();
         let are_heartbeats_paused = Arc::default();
         let network = Network {
             transport,
@@ -166,9 +166,9 @@ impl Raft {
                 node: config.node.0,
                 directory: config.directory.0,
             },
-            contacts: Arc::default(),
+            peer_answers: Arc::default(),
             heartbeat: config.timing.heartbeat,
-            silence: silence.clone(),
+            election_timer: election_timer.clone(),
             are_heartbeats_paused: Arc::clone(&are_heartbeats_paused),
             server: Arc::default(),
             log: log.clone(),
@@ -189,7 +189,7 @@ impl Raft {
             node: config.node,
             directory: config.directory,
             timing: config.timing,
-            silence,
+            election_timer,
             log: log.clone(),
             are_heartbeats_paused,
             is_leaving: Arc::default(),
@@ -200,16 +200,17 @@ impl Raft {
         tokio::spawn(log.retry_preallocation_periodically());
         tokio::spawn(take_snapshots_when_due(engine.clone(), snapshot_due));
         let (leadership, fatal) =
-            spawn_status_publisher(&engine, &log, elections.silence.watch_leader_lost());
+            spawn_status_publisher(&engine, &log, elections.election_timer.watch_leader_lost());
         let progress = CatchUpTimes::start_tracking(&engine);
-        let fork = LogDivergedFlag::load_and_spawn_tasks(fs, &dir, &config, leadership.clone())?;
+        let log_diverged =
+            LogDivergedFlag::load_and_spawn_tasks(fs, &dir, &config, leadership.clone())?;
         let inner = RaftInner {
             config,
             engine,
             log,
             elections,
-            pieces: Mutex::default(),
-            fork,
+            snapshot_assembler: Mutex::default(),
+            log_diverged,
             snapshots,
             network,
             proposal_lock: tokio::sync::RwLock::default(),
@@ -380,7 +381,7 @@ impl Raft {
     pub fn since_leader(&self) -> Option<Duration> {
         self.inner
             .elections
-            .silence
+            .election_timer
             .lock_last_leader_call_time()
             .map(|at| at.elapsed())
     }
@@ -388,7 +389,7 @@ impl Raft {
     /// Records that another member of the quorum has contacted this process by other means than a Raft call. A process that no member has
     /// contacted yet might be running on a copy of a live node's disk, so it waits longer before it starts an election.
     pub fn note_reached(&self) {
-        self.inner.elections.silence.record_rpc_from_member();
+        self.inner.elections.election_timer.record_rpc_from_member();
     }
 
     /// How long the current write to the log has taken so far, or zero if there is none.
@@ -398,7 +399,7 @@ impl Raft {
 
     /// Whether this node refuses the leader's entries and snapshots because they contradict its own committed entries.
     pub fn is_forked(&self) -> bool {
-        self.inner.fork.is_set()
+        self.inner.log_diverged.is_set()
     }
 
     /// The shortest duration among the recent writes to the log.
@@ -451,12 +452,12 @@ impl Raft {
             membership_at: engine.membership_config.log_id().map(index),
             replicas: inner
                 .progress
-                .replica_metrics(&engine, &inner.network.contacts),
+                .replica_metrics(&engine, &inner.network.peer_answers),
             is_disk_full: inner.is_disk_full(),
         }
     }
 
-    /// Adds a node as a learner, and returns the index of the membership entry. This does not wait for the node to catch up.
+    /// Adds a node as an observer, and returns the index of the membership entry. This does not wait for the node to catch up.
     ///
     /// # Errors
     ///
@@ -494,7 +495,7 @@ impl Raft {
             .await
     }
 
-    /// Replaces the set of voters. Each of these nodes must already be a voter or a learner. Former voters that are not in the set leave
+    /// Replaces the set of voters. Each of these nodes must already be a voter or an observer. Former voters that are not in the set leave
     /// the quorum.
     ///
     /// # Errors
@@ -508,7 +509,7 @@ impl Raft {
             .await
     }
 
-    /// Removes a learner.
+    /// Removes an observer.
     ///
     /// # Errors
     ///
@@ -544,11 +545,11 @@ impl Raft {
         }
     }
 
-    /// Proposes a membership change. With `keeps_learners`, removed voters become learners instead of leaving the quorum.
+    /// Proposes a membership change. With `keeps_observers`, removed voters become observers instead of leaving the quorum.
     async fn propose_membership(
         &self,
         change: ChangeMembers<NodeId, Member>,
-        keeps_learners: bool,
+        keeps_observers: bool,
     ) -> Result<LogIndex, MembershipError> {
         let inner = &*self.inner;
         inner.check_running()?;
@@ -556,7 +557,7 @@ impl Raft {
         let term = term.map_err(|leader| MembershipError::NotLeader { leader })?;
         let changed = tokio::select! {
             biased;
-            changed = inner.engine.change_membership(change, keeps_learners) => changed,
+            changed = inner.engine.change_membership(change, keeps_observers) => changed,
             () = inner.wait_for_leadership_loss(term) => return Err(MembershipError::OutcomeUnknown),
         };
         match changed {
@@ -651,7 +652,7 @@ impl RaftInner {
     fn current_term_and_leader(&self) -> (Term, Option<NodeId>) {
         let is_blocked = *self.log.watch_write_blocked().borrow();
         let named = leadership_from_metrics(&self.engine.server_metrics().borrow_watched());
-        let is_lost = *self.elections.silence.watch_leader_lost().borrow();
+        let is_lost = *self.elections.election_timer.watch_leader_lost().borrow();
         let leader = leader_unless_timed_out(self.config.node, named.leader, is_lost)
             .filter(|_| !is_blocked);
         (named.term, leader)

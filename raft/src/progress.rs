@@ -55,7 +55,7 @@ impl CatchUpTimes {
     pub(crate) fn replica_metrics(
         &self,
         metrics: &EngineMetrics,
-        contacts: &PeerAnswerTracker,
+        peer_answers: &PeerAnswerTracker,
     ) -> BTreeMap<NodeId, Replica> {
         let caught_up = self.0.lock().clone();
         let replication = metrics.replication.iter().flatten();
@@ -65,7 +65,7 @@ impl CatchUpTimes {
             let answered = if is_self {
                 Some(Instant::now())
             } else {
-                contacts.last_answered_at(*node)
+                peer_answers.last_answered_at(*node)
             };
             // Find the time at which the member was last caught up. If it has the whole log now, use the time of its last response. The
             // time in `caught_up` could be outdated, because it advances only when openraft's metrics change.

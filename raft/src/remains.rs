@@ -85,7 +85,7 @@ impl Remains {
                 if let PayloadRecord::Membership(latest) = &entry.payload {
                     membership = Some(latest.clone());
                 }
-                truncate_and_append_if_contiguous(&mut history, base, entry, position == 0);
+                extend_history(&mut history, base, entry, position == 0);
             }
         }
         for entry in &history {
@@ -187,7 +187,7 @@ fn restore_newest_snapshot(
 ///
 /// `is_after_loss` means that the part of the log just before `entry` may be lost. `entry` is then appended only if it has the same term
 /// as the last entry of `history`. With a different term, a new leader might have replaced that last entry in the lost part.
-fn truncate_and_append_if_contiguous(
+fn extend_history(
     history: &mut Vec<EntryRecord>,
     base: Option<LogIdRecord>,
     entry: EntryRecord,

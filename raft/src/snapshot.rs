@@ -183,7 +183,7 @@ impl SnapshotStore {
             is_full: AtomicBool::new(false),
             is_closing: watch::Sender::new(false),
         };
-        let current = inner.load_newest_and_remove_older()?;
+        let current = inner.recover_newest()?;
         inner.publish_last_index(current.as_ref());
         *inner.lock_current() = current;
         Ok(Self(Arc::new(inner)))
@@ -274,7 +274,8 @@ impl SnapshotStoreState {
         self.current.lock()
     }
 
-    fn load_newest_and_remove_older(&self) -> Result<Option<CurrentSnapshot>, StartError> {
+    /// Loads the newest snapshot, and removes the older ones.
+    fn recover_newest(&self) -> Result<Option<CurrentSnapshot>, StartError> {
         self.fs
             .create_dir(&self.dir)
             .map_err(io_error("create directory", &self.dir))?;

@@ -64,11 +64,7 @@ impl Raft {
         }
         let member = self.metrics().voters.remove(&to);
         let member = member.ok_or(OrderError::NotAVoter(to))?;
-        if !inner
-            .network
-            .ask_to_start_election(to, &member, &vote)
-            .await
-        {
+        if !inner.network.request_election(to, &member, &vote).await {
             return Err(OrderError::OutcomeUnknown);
         }
         let mut leadership = self.leadership();
@@ -91,7 +87,7 @@ impl RaftInner {
         {
             return false;
         }
-        self.elections.silence.restart();
+        self.elections.election_timer.restart();
         let (engine, timing) = (self.engine.clone(), self.config.timing);
         tokio::spawn(async move {
             // Ignore the result of `elect`, here and below. It fails only if openraft has stopped.

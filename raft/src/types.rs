@@ -23,7 +23,7 @@ macro_rules! number {
 }
 
 number! {
-    /// The id of a voter or learner. A member is identified by this id together with its directory id.
+    /// The id of a voter or observer. A member is identified by this id together with its directory id.
     NodeId
 }
 number! {

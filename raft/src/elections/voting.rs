@@ -1,9 +1,9 @@
 //! Answers requests for votes and pre-votes. Also enforces the leader lease: for some time after hearing from the leader, a voter
-//! rejects all candidates.
+//! refuses all candidates.
 //!
 //! openraft has a single lease duration for two conflicting purposes:
 //!
-//! - Voters reject candidates during the lease, so a quick election needs a short lease.
+//! - Voters refuse candidates during the lease, so a quick election needs a short lease.
 //! - A leader accepts commands only if a majority has answered a call that was sent within the lease. So the lease must be longer
 //!   than a network round trip.
 //!
@@ -71,10 +71,10 @@ impl RaftInner {
             return Ok(refusal);
         }
         if self.is_leader_lease_active(&own) {
-            // The current leader's lease has not expired, so reject the vote. If the candidate would otherwise get it, as in a leadership
+            // The current leader's lease has not expired, so refuse the vote. If the candidate would otherwise get it, as in a leadership
             // transfer, the candidate will ask again. In that case, delay this node's own candidacy so as not to split the vote.
             if own.vote.leader_id.term < vote.leader_id.term && own.last <= last {
-                self.elections.silence.defer_to_other_candidate();
+                self.elections.election_timer.defer_to_other_candidate();
             }
             return Ok(refusal);
         }
@@ -86,7 +86,7 @@ impl RaftInner {
         let answer = self.engine.vote(request).await;
         let answer = answer.map_err(|RaftError::Fatal(error)| error)?;
         if answer.vote_granted {
-            self.elections.silence.defer_to_other_candidate();
+            self.elections.election_timer.defer_to_other_candidate();
         }
         Ok(answer)
     }
@@ -100,7 +100,7 @@ impl RaftInner {
         // Refuse the pre-vote if this node has just voted in another election. That election's winner may need this long to finish its disk
         // writes, judging by the speed of this node's own disk.
         let awaits_election = own.has_voted_within(
-            self.log.write_timer().longer_of_last_and_current_write() * DISK_WRITES_PER_ELECTION,
+            self.log.write_timer().observed_write_time() * DISK_WRITES_PER_ELECTION,
         );
         let is_free = !awaits_election && !self.is_leader_lease_active(&own);
         Ok(is_free && self.may_grant_votes() && last >= own.last)
@@ -131,7 +131,7 @@ impl RaftInner {
         let (me, metrics) = (self.config.node, self.engine.server_metrics());
         let metrics = metrics.borrow_watched();
         let answers = |voter| {
-            let last = self.network.contacts.last_answered_at(voter);
+            let last = self.network.peer_answers.last_answered_at(voter);
             voter == me || last.is_some_and(|at| at.elapsed() < self.config.timing.lease)
         };
         let hands_over = self.proposal_lock.try_read().is_err()

@@ -27,7 +27,7 @@ const DIVERGENCE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Whether this node has found that the leader's log contradicts entries that are committed here. The flag survives a restart.
 #[derive(Debug)]
 pub(crate) struct LogDivergedFlag {
-    is_found: watch::Sender<bool>,
+    is_diverged: watch::Sender<bool>,
     reported: Mutex<Option<Instant>>,
 }
 
@@ -39,32 +39,33 @@ impl LogDivergedFlag {
         leadership: watch::Receiver<Leadership>,
     ) -> Result<Self, StartError> {
         let marker = LogDivergedMarkerFile::open(fs, dir, config)?;
-        let is_found = watch::Sender::new(marker.existed_when_opened());
-        tokio::spawn(marker.keep_in_sync_with_flag(is_found.subscribe()));
+        let is_diverged = watch::Sender::new(marker.existed_when_opened());
+        tokio::spawn(marker.keep_in_sync_with_flag(is_diverged.subscribe()));
         tokio::spawn(clear_diverged_flag_when_leading(
-            is_found.clone(),
+            is_diverged.clone(),
             config.node,
             leadership,
         ));
         Ok(Self {
-            is_found,
+            is_diverged,
             reported: Mutex::default(),
         })
     }
 
     pub(crate) fn is_set(&self) -> bool {
-        *self.is_found.borrow()
+        *self.is_diverged.borrow()
     }
 
     /// Clears the flag that marks this node's log as diverged from the leader's. Call this when a leader has shown that its log holds
     /// every entry that is committed on this node.
     pub(super) fn clear(&self) {
-        self.is_found.send_if_modified(std::mem::take);
+        self.is_diverged.send_if_modified(std::mem::take);
     }
 
-    fn set_and_report_divergence(&self, leader: u64) {
+    /// Sets the flag and logs an error, which is repeated at most once per `DIVERGENCE_REPORT_INTERVAL`.
+    fn on_divergence(&self, leader: u64) {
         let is_new = self
-            .is_found
+            .is_diverged
             .send_if_modified(|it| !std::mem::replace(it, true));
         let mut reported = self.reported.lock();
         if !is_new && reported.is_some_and(|at| at.elapsed() < DIVERGENCE_REPORT_INTERVAL) {
@@ -80,16 +81,16 @@ impl LogDivergedFlag {
     }
 }
 
-/// Clears the flag `is_found` whenever this node becomes the leader. The flag means that this node's log conflicts with the leader's log
+/// Clears the flag `is_diverged` whenever this node becomes the leader. The flag means that this node's log conflicts with the leader's log
 /// (a fork), and a leader's log cannot conflict with itself.
 async fn clear_diverged_flag_when_leading(
-    is_found: watch::Sender<bool>,
+    is_diverged: watch::Sender<bool>,
     node: NodeId,
     mut leadership: watch::Receiver<Leadership>,
 ) {
     loop {
         if leadership.borrow_and_update().leader == Some(node) {
-            is_found.send_if_modified(std::mem::take);
+            is_diverged.send_if_modified(std::mem::take);
         }
         if leadership.changed().await.is_err() {
             return;
@@ -98,15 +99,11 @@ async fn clear_diverged_flag_when_leading(
 }
 
 impl RaftInner {
-    /// Refuses `call` if the caller's history has diverged from this node's, and records the divergence in `self.fork`. For example, the
+    /// Refuses `call` if the caller's history has diverged from this node's, and records the divergence in `self.log_diverged`. For example, the
     /// call may contradict entries that are committed here, or name a second leader for this node's term.
-    pub(super) fn refuse_and_flag_if_logs_diverged(
-        &self,
-        caller: u64,
-        call: &Call,
-    ) -> Result<(), Refusal> {
+    pub(super) fn refuse_if_diverged(&self, caller: u64, call: &Call) -> Result<(), Refusal> {
         if self.conflicts_with_local_history(call) {
-            self.fork.set_and_report_divergence(caller);
+            self.log_diverged.on_divergence(caller);
             return Err(Refusal::UnknownSender);
         }
         Ok(())
@@ -125,7 +122,7 @@ impl RaftInner {
             }
             // Refuse all snapshots once a leader's log has contradicted this node's committed entries (a fork). A snapshot does not list
             // its entries, so it cannot prove that the logs now agree.
-            Call::Snapshot { .. } if self.fork.is_set() => return true,
+            Call::Snapshot { .. } if self.log_diverged.is_set() => return true,
             Call::Snapshot { meta, .. } => {
                 let ids = meta.membership_at.into_iter().chain(meta.last);
                 (ids.collect(), meta.last)

@@ -11,7 +11,7 @@ pub(crate) struct SnapshotAssembler {
     state: Vec<u8>,
 }
 
-/// The reason why a piece of a snapshot was rejected.
+/// The reason why a piece of a snapshot was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PieceError {
     /// An earlier piece of the snapshot is missing. Only the snapshot's first `received` bytes have arrived.
@@ -65,24 +65,24 @@ mod tests {
     #[test]
     fn a_piece_is_accepted_unless_it_leaves_a_gap() {
         let gap = |received| Err(PieceError::Gap { received });
-        let mut pieces = SnapshotAssembler::default();
-        assert_eq!(pieces.add("a", 1, b"bc"), gap(0));
-        assert_eq!(pieces.add("a", 0, b"ab"), Ok(()));
-        assert_eq!(pieces.add("a", 2, b"cd"), Ok(()));
+        let mut assembler = SnapshotAssembler::default();
+        assert_eq!(assembler.add("a", 1, b"bc"), gap(0));
+        assert_eq!(assembler.add("a", 0, b"ab"), Ok(()));
+        assert_eq!(assembler.add("a", 2, b"cd"), Ok(()));
         // The sender repeats a piece whose response was lost.
-        assert_eq!(pieces.add("a", 2, b"cd"), Ok(()));
-        assert_eq!(pieces.add("a", 5, b"f"), gap(4));
-        assert_eq!(pieces.add("b", 4, b"e"), gap(0));
-        assert_eq!(pieces.add("a", 4, b"e"), Ok(()));
-        assert_eq!(pieces.take(), b"abcde");
+        assert_eq!(assembler.add("a", 2, b"cd"), Ok(()));
+        assert_eq!(assembler.add("a", 5, b"f"), gap(4));
+        assert_eq!(assembler.add("b", 4, b"e"), gap(0));
+        assert_eq!(assembler.add("a", 4, b"e"), Ok(()));
+        assert_eq!(assembler.take(), b"abcde");
     }
 
     #[test]
     fn a_new_snapshot_replaces_a_partly_received_snapshot() {
-        let mut pieces = SnapshotAssembler::default();
-        assert_eq!(pieces.add("a", 0, b"abc"), Ok(()));
-        assert_eq!(pieces.add("b", 0, b"x"), Ok(()));
-        assert_eq!(pieces.take(), b"x");
+        let mut assembler = SnapshotAssembler::default();
+        assert_eq!(assembler.add("a", 0, b"abc"), Ok(()));
+        assert_eq!(assembler.add("b", 0, b"x"), Ok(()));
+        assert_eq!(assembler.take(), b"x");
     }
 
     #[test]

@@ -34,9 +34,9 @@ impl RaftInner {
             return Ok(own_vote);
         }
         let state = {
-            let mut pieces = self.pieces.lock();
-            match pieces.add(&meta.id, offset, data) {
-                Ok(()) if is_last => pieces.take(),
+            let mut assembler = self.snapshot_assembler.lock();
+            match assembler.add(&meta.id, offset, data) {
+                Ok(()) if is_last => assembler.take(),
                 Ok(()) => return Ok(own_vote),
                 // This response makes the sender restart the transfer.
                 Err(PieceError::Gap { received }) => {

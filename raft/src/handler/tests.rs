@@ -107,10 +107,10 @@ async fn an_append_with_an_index_gap_or_a_decreasing_term_is_refused_and_changes
 }
 
 async fn send_snapshot_piece(raft: &Raft, offset: u64, is_last: bool) -> Answer {
-    send_call(raft, snapshot_call(LEADER_VOTE, (4, 9), offset, is_last)).await
+    send_call(raft, snapshot_call(LEADER_VOTE, 4, 9, offset, is_last)).await
 }
 
-fn snapshot_call(vote: VoteRecord, (term, index): (u64, u64), offset: u64, is_last: bool) -> Call {
+fn snapshot_call(vote: VoteRecord, term: u64, index: u64, offset: u64, is_last: bool) -> Call {
     let meta = SnapshotMetaRecord {
         last: Some(LogIdRecord { term, index }),
         membership_at: None,
@@ -266,7 +266,7 @@ async fn a_diverged_node_refuses_snapshots_until_the_leaders_log_agrees_with_its
             send_call(&raft, append_call(term, &[1], 1)).await,
             APPEND_ACCEPTED
         );
-        let other = snapshot_call(leader_vote(term), (6, 9), 0, true);
+        let other = snapshot_call(leader_vote(term), 6, 9, 0, true);
         assert_eq!(send_call(&raft, other).await, REFUSED_FOR_DIVERGED_LOG);
     }
     assert!(raft.is_forked());
@@ -278,7 +278,7 @@ async fn a_diverged_node_refuses_snapshots_until_the_leaders_log_agrees_with_its
     );
     assert!(!raft.is_forked());
     let vote = leader_vote(8);
-    let answer = send_call(&raft, snapshot_call(vote, (8, 9), 0, true)).await;
+    let answer = send_call(&raft, snapshot_call(vote, 8, 9, 0, true)).await;
     assert_eq!(answer, Answer::Snapshot { vote });
 }
 
@@ -308,7 +308,7 @@ async fn the_divergence_marker_survives_a_restart_and_is_removed_when_the_logs_a
     raft.shutdown().await;
 
     let raft = start_node_on_disk(&fs).await;
-    let other = snapshot_call(leader_vote(7), (6, 9), 0, true);
+    let other = snapshot_call(leader_vote(7), 6, 9, 0, true);
     assert_eq!(send_call(&raft, other).await, REFUSED_FOR_DIVERGED_LOG);
     assert_eq!(
         send_call(&raft, append_call(8, &[1, 5, 5, 8], 3)).await,
@@ -320,9 +320,9 @@ async fn the_divergence_marker_survives_a_restart_and_is_removed_when_the_logs_a
 /// Regression: only appends were compared with the log, so the node accepted a snapshot that contradicted its committed entries.
 #[tokio::test]
 async fn a_snapshot_that_contradicts_committed_entries_is_refused_as_diverged() {
-    for last in [(6, 1), (4, 9)] {
+    for (term, index) in [(6, 1), (4, 9)] {
         let raft = start_node_with_committed_entries().await;
-        let other = snapshot_call(leader_vote(6), last, 0, true);
+        let other = snapshot_call(leader_vote(6), term, index, 0, true);
         assert_eq!(
             send_call(&raft, other).await,
             REFUSED_FOR_DIVERGED_LOG,

@@ -92,11 +92,11 @@ pub(crate) fn padded_frame_size(body: usize) -> usize {
     (HEADER_SIZE + body).next_multiple_of(ALIGNMENT)
 }
 
-/// Appends a frame to `out`. `link` supplies the frame's sequence number and the previous frame's checksum, and is then advanced.
+/// Appends a frame to `out`. `chain_state` supplies the frame's sequence number and the previous frame's checksum, and is then advanced.
 /// `durable` is the number of bytes at the start of the segment that have been synced.
 pub(crate) fn encode(
     out: &mut Vec<u8>,
-    link: &mut FrameChainState,
+    chain_state: &mut FrameChainState,
     kind: Kind,
     durable: u32,
     body: &[u8],
@@ -111,8 +111,8 @@ pub(crate) fn encode(
     out.extend_from_slice(&[VERSION, kind as u8, 0, 0]);
     out.extend_from_slice(&size.to_le_bytes());
     out.extend_from_slice(&durable.to_le_bytes());
-    out.extend_from_slice(&link.sequence.to_le_bytes());
-    out.extend_from_slice(&link.chain.to_le_bytes());
+    out.extend_from_slice(&chain_state.sequence.to_le_bytes());
+    out.extend_from_slice(&chain_state.chain.to_le_bytes());
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(out.get(start..).unwrap_or_default());
     hasher.update(body);
@@ -120,8 +120,8 @@ pub(crate) fn encode(
     out.extend_from_slice(&checksum.to_le_bytes());
     out.extend_from_slice(body);
     out.resize(start + padded_frame_size(body.len()), 0);
-    link.sequence += 1;
-    link.chain = checksum;
+    chain_state.sequence += 1;
+    chain_state.chain = checksum;
 }
 
 /// Decodes the frame at `position`, without checking that it follows the previous frame.
@@ -182,24 +182,24 @@ pub(crate) fn decode(segment: &[u8], position: usize) -> Result<Frame, FrameErro
     })
 }
 
-/// Decodes the frame at `position`, and checks its sequence number and its predecessor's checksum against `link`. Then advances `link`.
-pub(crate) fn decode_and_check_chain(
+/// Decodes the frame at `position`, and checks its sequence number and its predecessor's checksum against `chain_state`. Then advances `chain_state`.
+pub(crate) fn decode_chained(
     segment: &[u8],
     position: usize,
-    link: &mut FrameChainState,
+    chain_state: &mut FrameChainState,
 ) -> Result<Frame, FrameError> {
     let frame = decode(segment, position)?;
-    if frame.sequence != link.sequence {
+    if frame.sequence != chain_state.sequence {
         return Err(FrameError::Invalid(
             "the frame belongs elsewhere in the log",
         ));
     }
     let chain_at = position + 24;
-    if segment.get(chain_at..chain_at + 4) != Some(&link.chain.to_le_bytes()) {
+    if segment.get(chain_at..chain_at + 4) != Some(&chain_state.chain.to_le_bytes()) {
         return Err(FrameError::Invalid("the frame belongs to another history"));
     }
-    link.sequence += 1;
-    link.chain = frame.checksum;
+    chain_state.sequence += 1;
+    chain_state.chain = frame.checksum;
     Ok(frame)
 }
 

@@ -29,7 +29,7 @@ pub(super) struct RecoveredLog {
     pub(super) entries: Entries,
     pub(super) vote: Option<VoteRecord>,
     pub(super) committed: Option<LogIdRecord>,
-    pub(super) link: FrameChainState,
+    pub(super) chain_state: FrameChainState,
     pub(super) sealed: Vec<SealedSegment>,
     pub(super) active: ActiveSegment,
     pub(super) has_spare: bool,
@@ -104,7 +104,7 @@ fn replay_segments(
         tail = Some(replay_last_segment(fs, dir, *last, &mut replay)?);
         replay.check_oldest_segments_not_missing(&dir.join(segment::file_name(*last)))?;
     }
-    if durable.is_some_and(|durable| durable.sequence > replay.link.sequence) {
+    if durable.is_some_and(|durable| durable.sequence > replay.chain_state.sequence) {
         return Err(match tail {
             Some(tail) => StartError::Corrupt {
                 path: dir.join(segment::file_name(tail.number)),
@@ -175,10 +175,12 @@ fn replay_last_segment(
     let mut segment = SegmentReplayer::new(number, &path, &content);
     match segment.replay_frames(replay)? {
         FrameError::Newer(found) => return Err(newer_format_error(&path, found)),
-        FrameError::Invalid(reason) if segment.has_stopped_within_synced_data(replay.link) => {
+        FrameError::Invalid(reason)
+            if segment.has_stopped_within_synced_data(replay.chain_state) =>
+        {
             return Err(segment.corruption_error(reason));
         }
-        FrameError::Empty if segment.has_stopped_within_synced_data(replay.link) => {
+        FrameError::Empty if segment.has_stopped_within_synced_data(replay.chain_state) => {
             return Err(segment.corruption_error("a frame is missing"));
         }
         FrameError::Empty | FrameError::Invalid(_) => {}
@@ -247,7 +249,7 @@ struct ReplayedLogState {
     vote: Option<VoteRecord>,
     committed: Option<LogIdRecord>,
     purged: Option<LogIdRecord>,
-    link: FrameChainState,
+    chain_state: FrameChainState,
     has_begun: bool,
     /// The id of the entry that precedes the oldest segment on disk, as recorded in that segment's header.
     last_before_first_segment: Option<LogIdRecord>,
@@ -261,7 +263,7 @@ impl ReplayedLogState {
             vote: None,
             committed: None,
             purged: None,
-            link: FrameChainState::FIRST,
+            chain_state: FrameChainState::FIRST,
             has_begun: false,
             last_before_first_segment: None,
             sealed: Vec::new(),
@@ -319,7 +321,7 @@ impl ReplayedLogState {
         durable: SyncedEndFile,
     ) -> RecoveredLog {
         let last = self.entries.last_id();
-        durable.write(SyncedEnd::new(self.link.sequence, last));
+        durable.write(SyncedEnd::new(self.chain_state.sequence, last));
         let committed = self
             .committed
             .filter(|id| Some(id.index) <= last.map(|last| last.index));
@@ -327,7 +329,7 @@ impl ReplayedLogState {
             entries: self.entries,
             vote: self.vote,
             committed,
-            link: self.link,
+            chain_state: self.chain_state,
             sealed: self.sealed,
             active,
             has_spare,
@@ -362,11 +364,11 @@ impl<'a> SegmentReplayer<'a> {
     /// `FrameError::Empty` at the normal end of a segment.
     fn replay_frames(&mut self, replay: &mut ReplayedLogState) -> Result<FrameError, StartError> {
         loop {
-            let link_before = replay.link;
+            let chain_state_before = replay.chain_state;
             let frame = match self.decode_next_frame(replay) {
                 Ok(frame) => frame,
                 Err(end) => {
-                    replay.link = link_before;
+                    replay.chain_state = chain_state_before;
                     return Ok(end);
                 }
             };
@@ -395,11 +397,11 @@ impl<'a> SegmentReplayer<'a> {
 
     fn decode_next_frame(&self, replay: &mut ReplayedLogState) -> Result<Frame, FrameError> {
         if replay.has_begun {
-            return frame::decode_and_check_chain(self.content, self.position, &mut replay.link);
+            return frame::decode_chained(self.content, self.position, &mut replay.chain_state);
         }
         // The first frame of the oldest segment has no predecessor, so its sequence number and its predecessor's checksum are not checked.
         let frame = frame::decode(self.content, self.position)?;
-        replay.link = FrameChainState {
+        replay.chain_state = FrameChainState {
             sequence: frame.sequence + 1,
             chain: frame.checksum,
         };
@@ -407,8 +409,8 @@ impl<'a> SegmentReplayer<'a> {
     }
 
     /// Whether the replay stopped in a part of the log that is known to have been synced. The evidence comes from later frames.
-    fn has_stopped_within_synced_data(&self, link: FrameChainState) -> bool {
-        if self.starts_after_sequence_gap(link) {
+    fn has_stopped_within_synced_data(&self, chain_state: FrameChainState) -> bool {
+        if self.starts_after_sequence_gap(chain_state) {
             return true;
         }
         let positions = (self.position..self.content.len())
@@ -420,7 +422,7 @@ impl<'a> SegmentReplayer<'a> {
             .filter_map(|position| frame::decode(self.content, position).ok())
             .any(|later| {
                 let durable = usize::try_from(later.durable).unwrap_or(usize::MAX);
-                later.sequence > link.sequence && durable > self.position
+                later.sequence > chain_state.sequence && durable > self.position
             })
     }
 
@@ -429,9 +431,9 @@ impl<'a> SegmentReplayer<'a> {
     ///
     /// The usual evidence that lost bytes had been synced is a later frame's `durable` field. That evidence may be missing here, because
     /// the field is 0 in all frames of a segment's first write.
-    fn starts_after_sequence_gap(&self, link: FrameChainState) -> bool {
+    fn starts_after_sequence_gap(&self, chain_state: FrameChainState) -> bool {
         let first = frame::decode(self.content, self.position);
-        self.position == 0 && first.is_ok_and(|first| first.sequence > link.sequence)
+        self.position == 0 && first.is_ok_and(|first| first.sequence > chain_state.sequence)
     }
 
     fn corruption_error(&self, reason: &'static str) -> StartError {

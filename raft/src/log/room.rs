@@ -125,13 +125,13 @@ pub(crate) struct SpaceReservation {
 impl SpaceReservation {
     pub(super) fn new(shared: std::sync::Arc<super::store::Shared>, size: usize) -> Self {
         let size = size.saturating_add(FRAME_OVERHEAD);
-        shared.room.reserve_bytes(size);
+        shared.free_space.reserve_bytes(size);
         Self { shared, size }
     }
 }
 
 impl Drop for SpaceReservation {
     fn drop(&mut self) {
-        self.shared.room.release_bytes(self.size);
+        self.shared.free_space.release_bytes(self.size);
     }
 }

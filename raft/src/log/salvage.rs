@@ -194,18 +194,18 @@ impl IntactFrames {
             purged: base,
             last: base,
         });
-        let mut link = FrameChainState {
+        let mut chain_state = FrameChainState {
             sequence: self.last_frame.max(self.last_lost) + 1,
             chain: 0,
         };
         let mut frames = Vec::new();
-        frame::encode(&mut frames, &mut link, Kind::Segment, 0, &header);
+        frame::encode(&mut frames, &mut chain_state, Kind::Segment, 0, &header);
         for entry in self.entries.values() {
             // Each frame records how much of the segment is synced. It is safe to claim all preceding bytes here, because the whole segment
             // is synced before it gets its final name.
             let durable = u32::try_from(frames.len()).unwrap_or(u32::MAX);
             let body = archive::to_bytes(entry);
-            frame::encode(&mut frames, &mut link, Kind::Entry, durable, &body);
+            frame::encode(&mut frames, &mut chain_state, Kind::Entry, durable, &body);
         }
         frames
     }

@@ -52,7 +52,7 @@ pub(super) fn create(
     let unfinished = dir.join(TEMP_FILE_NAME);
     remove_if_exists(fs, &unfinished)?;
     let file = fs.create(&unfinished)?;
-    if let Err(error) = write_zero_padded_and_sync(&*file, size, frames) {
+    if let Err(error) = persist_zero_padded(&*file, size, frames) {
         // Free the space in case the disk is full. If the removal fails too, the next startup removes the file.
         let _ = fs.remove(&unfinished);
         return Err(error);
@@ -62,7 +62,8 @@ pub(super) fn create(
     Ok(file)
 }
 
-fn write_zero_padded_and_sync(file: &dyn File, size: u32, frames: &[u8]) -> io::Result<()> {
+/// Writes `frames`, padded with zeros to `size` bytes, and syncs the file.
+fn persist_zero_padded(file: &dyn File, size: u32, frames: &[u8]) -> io::Result<()> {
     let zeros = vec![0; ZERO_FILL_CHUNK_SIZE];
     let mut position = 0;
     while position < u64::from(size) {

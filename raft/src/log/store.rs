@@ -64,7 +64,7 @@ pub(crate) struct LogStore {
 
 pub(super) struct Shared {
     state: Mutex<State>,
-    pub(super) room: FreeSpace,
+    pub(super) free_space: FreeSpace,
     pub(super) writes: WriteTimer,
     failure: watch::Sender<Option<Fatal>>,
     /// The index of the first entry that this node has not synced yet. Change it only while holding the lock on `state`.
@@ -175,17 +175,17 @@ impl Shared {
         match made {
             Ok(()) => {
                 if self
-                    .room
+                    .free_space
                     .replace_preallocation_state(PreallocationState::Ready)
                     == PreallocationState::Full
                 {
                     tracing::info!("the quorum log has space again");
                 }
             }
-            // A full disk is not fatal. The log rejects new commands, but the active segment still has room for what an election writes.
+            // A full disk is not fatal. The log refuses new commands, but the active segment still has room for what an election writes.
             Err(error) if is_disk_full_error(error) => {
                 if self
-                    .room
+                    .free_space
                     .replace_preallocation_state(PreallocationState::Full)
                     != PreallocationState::Full
                 {
@@ -199,8 +199,8 @@ impl Shared {
     }
 
     /// Records that a write failed on a full disk. Returns whether to retry the write, which is true unless the node is shutting down.
-    pub(super) fn mark_blocked_and_decide_retry(&self) -> bool {
-        if !self.room.set_write_blocked(true) {
+    pub(super) fn on_write_blocked(&self) -> bool {
+        if !self.free_space.set_write_blocked(true) {
             tracing::warn!(
                 "disk full: there is no space to write the quorum log, so this node cannot take part in the quorum until \
                  you free some space"
@@ -257,7 +257,7 @@ impl LogStore {
         };
         let shared = Arc::new(Shared {
             state: Mutex::default(),
-            room: FreeSpace::new(left, next),
+            free_space: FreeSpace::new(left, next),
             writes: WriteTimer::default(),
             failure: watch::Sender::new(None),
             durable_end: watch::Sender::new(
@@ -289,12 +289,12 @@ impl LogStore {
 
     /// Whether the disk is known to be full: the next segment could not be preallocated, or a write is waiting for space.
     pub(crate) fn is_disk_full(&self) -> bool {
-        self.shared.room.is_disk_full()
+        self.shared.free_space.is_disk_full()
     }
 
     /// Watches whether a write is waiting for disk space.
     pub(crate) fn watch_write_blocked(&self) -> watch::Receiver<bool> {
-        self.shared.room.watch_write_blocked()
+        self.shared.free_space.watch_write_blocked()
     }
 
     /// Makes writes on a full disk fail from now on, instead of waiting for space.
@@ -312,16 +312,16 @@ impl LogStore {
     }
 
     async fn ensure_space_without_enlarging_segment(&self, size: usize) -> bool {
-        let room = &self.shared.room;
-        if !room.can_accept_bytes(size) {
+        let free_space = &self.shared.free_space;
+        if !free_space.can_accept_bytes(size) {
             let mut failure = self.watch_failure();
             tokio::select! {
-                () = room.wait_for_preallocation() => {}
+                () = free_space.wait_for_preallocation() => {}
                 // The log has failed. Return true, so that the caller's write reports the real error instead of a full disk.
                 _ = failure.wait_for(Option::is_some) => return true,
             }
         }
-        let has_room = room.can_accept_bytes(size);
+        let has_room = free_space.can_accept_bytes(size);
         if !has_room {
             self.wake_writer();
         }
@@ -334,10 +334,10 @@ impl LogStore {
     /// After a failure, an enlargement of the same or a greater size is not tried again until `SEGMENT_ENLARGEMENT_RETRY_DELAY` has passed.
     /// Until then, such a call returns `false` at once.
     async fn enlarge_next_segment_if_needed(&self, size: usize) -> bool {
-        if self.shared.room.fits_in_active_segment(size) {
+        if self.shared.free_space.fits_in_active_segment(size) {
             return true;
         }
-        let size = size.saturating_add(self.shared.room.reserved_bytes());
+        let size = size.saturating_add(self.shared.free_space.reserved_bytes());
         let mut failed_enlargement = self.failed_enlargement.lock().await;
         if failed_enlargement.is_some_and(|(at, least)| {
             size >= least && at.elapsed() < SEGMENT_ENLARGEMENT_RETRY_DELAY
@@ -347,7 +347,7 @@ impl LogStore {
         let (reply, answer) = oneshot::channel();
         // Ignore an error from `submit`. If the writer has stopped, the next write will report that.
         drop(
-            self.submit(Vec::new(), CompletionNotifier::Room(size, reply))
+            self.submit(Vec::new(), CompletionNotifier::Enlarged(size, reply))
                 .await,
         );
         let mut blocked = self.watch_write_blocked();
@@ -390,7 +390,7 @@ impl LogStore {
     /// is being written. The future completes when the log is dropped.
     pub(crate) fn retry_preallocation_periodically(&self) -> impl Future<Output = ()> + use<> {
         let (mut next, queue) = (
-            self.shared.room.watch_preallocation_state(),
+            self.shared.free_space.watch_preallocation_state(),
             self.queue.downgrade(),
         );
         async move {
@@ -467,10 +467,7 @@ impl LogStore {
     ///
     /// A mismatch arises if the power failed between saving a received snapshot and updating the log. openraft would discard the
     /// stale entries too, but would first read the membership from them. That membership may be uncommitted and conflict with the snapshot.
-    pub(crate) async fn discard_entries_superseded_by_snapshot(
-        &self,
-        snapshot: LogId,
-    ) -> io::Result<()> {
+    pub(crate) async fn align_with_snapshot(&self, snapshot: LogId) -> io::Result<()> {
         let truncated = self.shared.with_state(|state| {
             let last = state.entries.last_id().map(LogId::from);
             if state.entries.contains_or_has_purged(snapshot.into()) {

@@ -57,7 +57,7 @@ pub(super) enum CompletionNotifier {
     Reply(oneshot::Sender<io::Result<()>>),
     /// Asks the writer to enlarge the next segment. The number is how many bytes the segment needs beyond the configured size.
     /// The reply is `false` if the disk is full.
-    Room(usize, oneshot::Sender<bool>),
+    Enlarged(usize, oneshot::Sender<bool>),
     /// Replies with the highest entry index in the sealed segments.
     Sealed(oneshot::Sender<io::Result<Option<u64>>>),
 }
@@ -129,7 +129,7 @@ pub(super) struct Writer {
     shared: Arc<Shared>,
     active: ActiveSegment,
     sealed: VecDeque<SealedSegment>,
-    link: FrameChainState,
+    chain_state: FrameChainState,
     /// The log's current state, to be written as the header of the next segment. The segment number (`state.number`) is filled in only
     /// when the header is written.
     state: SegmentHeaderRecord,
@@ -152,7 +152,7 @@ impl Writer {
             entries,
             vote,
             committed,
-            link,
+            chain_state,
             sealed,
             active,
             has_spare,
@@ -182,7 +182,7 @@ impl Writer {
             shared,
             active,
             sealed,
-            link,
+            chain_state,
             state,
             spare,
             durable,
@@ -209,7 +209,7 @@ impl Writer {
     }
 
     fn run_on_thread(mut self, mut queue: mpsc::Receiver<Job>) {
-        self.remove_purged_and_preallocate_next();
+        self.maintain_segments();
         while let Some(first) = queue.blocking_recv() {
             let mut group = self.collect_write_group(first, &mut queue);
             while !self.persist_group(&mut group) {
@@ -219,12 +219,12 @@ impl Writer {
                 )]
                 std::thread::sleep(DISK_FULL_RETRY_DELAY);
             }
-            self.remove_purged_and_preallocate_next();
+            self.maintain_segments();
         }
     }
 
     async fn run_on_runtime(mut self, mut queue: mpsc::Receiver<Job>, delay_us_max: u64) {
-        self.remove_purged_and_preallocate_next();
+        self.maintain_segments();
         while let Some(first) = queue.recv().await {
             let mut group = self.collect_write_group(first, &mut queue);
             let delay = Duration::from_micros(jitter::random_up_to(delay_us_max));
@@ -232,7 +232,7 @@ impl Writer {
             while !self.persist_group(&mut group) {
                 tokio::time::sleep(DISK_FULL_RETRY_DELAY).await;
             }
-            self.remove_purged_and_preallocate_next();
+            self.maintain_segments();
         }
     }
 
@@ -255,14 +255,12 @@ impl Writer {
 
     /// Writes the group and notifies its waiters. Returns `false` if the disk is full and the group must be retried.
     fn persist_group(&mut self, group: &mut WriteGroup) -> bool {
-        let result = self.write_and_sync_ops(&mut group.ops);
+        let result = self.persist_ops(&mut group.ops);
         self.shared.writes.end_write();
-        if result.as_ref().is_err_and(is_disk_full_error)
-            && self.shared.mark_blocked_and_decide_retry()
-        {
+        if result.as_ref().is_err_and(is_disk_full_error) && self.shared.on_write_blocked() {
             return false;
         }
-        self.shared.room.set_write_blocked(false);
+        self.shared.free_space.set_write_blocked(false);
         match &result {
             Ok(()) => self.shared.advance_durable_end(&group.entries),
             Err(error) => self.shared.mark_failed(error),
@@ -278,7 +276,7 @@ impl Writer {
                     let last = self.sealed.iter().filter_map(|it| it.last_index).max();
                     drop(sender.send(result.map(|()| last)));
                 }
-                CompletionNotifier::Room(size, sender) => {
+                CompletionNotifier::Enlarged(size, sender) => {
                     let shared = Arc::clone(&self.shared);
                     let enlarge = || result.and_then(|()| self.enlarge_next_segment(size));
                     let made = shared.writes.run_with_stall_detection(size, enlarge);
@@ -295,18 +293,18 @@ impl Writer {
 
     /// Writes and syncs `ops`. An operation is removed from `ops` only after it has been added to `self.buffer`. So if the disk is full,
     /// the caller can retry without losing an operation.
-    fn write_and_sync_ops(&mut self, ops: &mut VecDeque<Op>) -> io::Result<()> {
+    fn persist_ops(&mut self, ops: &mut VecDeque<Op>) -> io::Result<()> {
         self.shared.check_not_failed()?;
         while let Some(op) = ops.front() {
             self.buffer_op(op)?;
             ops.pop_front();
         }
-        self.write_and_sync_buffer()?;
+        self.persist_buffer()?;
         self.check_log_not_deleted()?;
         // During a shutdown, finish all file operations before this write is acknowledged. The log may be reopened right afterwards.
         if self.shared.is_closing() {
             self.durable.sync();
-            self.remove_purged_and_preallocate_next();
+            self.maintain_segments();
             self.wait_for_preallocation()?;
         }
         Ok(())
@@ -345,7 +343,7 @@ impl Writer {
             }
             Op::Seal => {
                 if self.active.last_index.is_some() {
-                    self.write_and_sync_buffer()?;
+                    self.persist_buffer()?;
                     self.roll(0)?;
                 }
                 self.buffer_header_if_segment_empty();
@@ -370,13 +368,13 @@ impl Writer {
         let size = frame::padded_frame_size(body.len());
         self.buffer_header_if_segment_empty();
         if self.position_after_buffer() + size > to_usize(self.active.size) {
-            self.write_and_sync_buffer()?;
+            self.persist_buffer()?;
             self.roll(size)?;
             self.buffer_header_if_segment_empty();
         }
         let start = self.position_after_buffer() + frame::HEADER_SIZE;
         let durable = self.active.position;
-        frame::encode(&mut self.buffer, &mut self.link, kind, durable, body);
+        frame::encode(&mut self.buffer, &mut self.chain_state, kind, durable, body);
         if let Some(id) = entry {
             self.active.held.push((id, start..start + body.len()));
             self.active.last_index = self.active.last_index.max(Some(id.index));
@@ -391,7 +389,13 @@ impl Writer {
                 ..self.state
             };
             let header = archive::to_bytes(&header);
-            frame::encode(&mut self.buffer, &mut self.link, Kind::Segment, 0, &header);
+            frame::encode(
+                &mut self.buffer,
+                &mut self.chain_state,
+                Kind::Segment,
+                0,
+                &header,
+            );
         }
     }
 
@@ -399,7 +403,7 @@ impl Writer {
         to_usize(self.active.position) + self.buffer.len()
     }
 
-    fn write_and_sync_buffer(&mut self) -> io::Result<()> {
+    fn persist_buffer(&mut self) -> io::Result<()> {
         if self.buffer.is_empty() {
             return Ok(());
         }
@@ -412,9 +416,9 @@ impl Writer {
         self.buffer.clear();
         self.buffer.shrink_to(to_usize(self.segment_size));
         self.durable
-            .write(SyncedEnd::new(self.link.sequence, self.state.last));
+            .write(SyncedEnd::new(self.chain_state.sequence, self.state.last));
         let left = self.active.size.saturating_sub(self.active.position);
-        self.shared.room.set_bytes_left(left);
+        self.shared.free_space.set_bytes_left(left);
         Ok(())
     }
 
@@ -425,13 +429,13 @@ impl Writer {
         // Add ample room for the segment's header frame.
         let needed =
             u32::try_from(needed.saturating_add(4096)).map_err(|_| file_too_large_error())?;
-        let file = if self.wait_for_next_segment_and_check_size(needed)? {
+        let file = if self.await_next_segment_of_size(needed)? {
             let path = self.dir.join(&name);
             self.fs
                 .rename(&self.dir.join(segment::SPARE_FILE_NAME), &path)?;
             self.spare = PreallocatedSegment::Missing;
             self.shared
-                .room
+                .free_space
                 .replace_preallocation_state(PreallocationState::Unknown);
             self.fs.sync_dir(&self.dir).map_err(into_fatal_sync_error)?;
             self.fs.open(&path)?
@@ -445,7 +449,7 @@ impl Writer {
     }
 
     /// Whether the next segment is preallocated and has at least `size` bytes. Waits for a preallocation that is in progress.
-    fn wait_for_next_segment_and_check_size(&mut self, size: u32) -> io::Result<bool> {
+    fn await_next_segment_of_size(&mut self, size: u32) -> io::Result<bool> {
         self.wait_for_preallocation()?;
         let path = self.dir.join(segment::SPARE_FILE_NAME);
         Ok(matches!(self.spare, PreallocatedSegment::Ready)
@@ -457,7 +461,7 @@ impl Writer {
     fn enlarge_next_segment(&mut self, extra: usize) -> io::Result<()> {
         let size = extra.saturating_add(to_usize(self.segment_size));
         let size = u32::try_from(size).map_err(|_| file_too_large_error())?;
-        if !self.wait_for_next_segment_and_check_size(size)? {
+        if !self.await_next_segment_of_size(size)? {
             segment::create_zero_filled(&*self.fs, &self.dir, segment::SPARE_FILE_NAME, size)?;
             self.spare = PreallocatedSegment::Ready;
         }
@@ -480,7 +484,7 @@ impl Writer {
 
     /// Deletes fully purged segments and preallocates the next segment. To keep latency low, this normally runs after a write is
     /// acknowledged.
-    fn remove_purged_and_preallocate_next(&mut self) {
+    fn maintain_segments(&mut self) {
         if self.shared.check_not_failed().is_err() {
             return;
         }

@@ -66,7 +66,7 @@ impl WriteTimer {
 
     /// The duration of the last write or the age of the current write, whichever is greater. A write that ended more than
     /// `WRITE_DURATIONS_EXPIRE_AFTER` ago counts as zero.
-    pub(crate) fn longer_of_last_and_current_write(&self) -> Duration {
+    pub(crate) fn observed_write_time(&self) -> Duration {
         self.recent_durations()[0].max(self.current_write_age())
     }
 

@@ -2,7 +2,7 @@
 //! no clock.
 
 use super::seats::voter_ids;
-use super::{Seating, has_majority_of_old_and_new_voters, is_caught_up, is_healthy};
+use super::{Seating, has_joint_majority, is_caught_up, is_healthy};
 use crate::metrics::Metrics;
 use crate::types::{DirectoryId, NodeId};
 
@@ -88,7 +88,7 @@ impl Order {
     /// Checks the operator's request against the leader's `metrics`. Returns the node to promote, to demote or to make the leader.
     ///
     /// # Errors
-    /// The reason why the request is rejected.
+    /// The reason why the request is refused.
     pub fn check(self, metrics: &Metrics, seating: &Seating) -> Result<NodeId, OrderError> {
         let refuse_if = |is_wrong, error| if is_wrong { Err(error) } else { Ok(()) };
         let (node, directory) = match self {
@@ -134,7 +134,7 @@ impl Order {
             }
         }
         refuse_if(
-            !has_majority_of_old_and_new_voters(metrics, &after),
+            !has_joint_majority(metrics, &after),
             OrderError::CostsMajority,
         )?;
         let needs_successor = !after.contains(&metrics.node);

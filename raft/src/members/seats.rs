@@ -11,10 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{
-    Change, Leaving, Seen, has_majority_of_old_and_new_voters, is_caught_up, is_healthy,
-    next_change,
-};
+use super::{Change, Leaving, Seen, has_joint_majority, is_caught_up, is_healthy, next_change};
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
@@ -166,7 +163,7 @@ impl Seating {
             let mut after = voter_ids(metrics);
             after
                 .remove(node)
-                .then(|| self.plan_voter_change_or_leader_transfer(metrics, after))?
+                .then(|| self.plan_step_towards_voters(metrics, after))?
         })
     }
 
@@ -181,8 +178,7 @@ impl Seating {
         };
         let node = promised.or_else(joined)?;
         after.insert(node);
-        has_majority_of_old_and_new_voters(metrics, &after)
-            .then_some(Step::Change(Change::Voters(after)))
+        has_joint_majority(metrics, &after).then_some(Step::Change(Change::Voters(after)))
     }
 
     fn plan_voter_replacement(&self, metrics: &Metrics) -> Option<Step> {
@@ -208,16 +204,13 @@ impl Seating {
             let mut after = voter_ids(metrics);
             after.remove(node);
             after.insert(self.best_observer_to_promote(metrics, &after)?);
-            self.plan_voter_change_or_leader_transfer(metrics, after)
+            self.plan_step_towards_voters(metrics, after)
         })
     }
 
-    fn plan_voter_change_or_leader_transfer(
-        &self,
-        metrics: &Metrics,
-        after: BTreeSet<NodeId>,
-    ) -> Option<Step> {
-        if !has_majority_of_old_and_new_voters(metrics, &after) {
+    /// Plans the change to the voters `after`, or first a transfer of the leadership if the leader is not one of them.
+    fn plan_step_towards_voters(&self, metrics: &Metrics, after: BTreeSet<NodeId>) -> Option<Step> {
+        if !has_joint_majority(metrics, &after) {
             None
         } else if after.contains(&metrics.node) {
             Some(Step::Change(Change::FewerVotes(after)))

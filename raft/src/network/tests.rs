@@ -29,9 +29,9 @@ async fn connect_with_slow_disk(transport: Arc<dyn Transport>) -> (Connection, L
             node: 1,
             directory: [0; 16],
         },
-        contacts: Arc::default(),
+        peer_answers: Arc::default(),
         heartbeat: config.timing.heartbeat,
-        silence: ElectionTimer::new(),
+        election_timer: ElectionTimer::new(),
         are_heartbeats_paused: Arc::default(),
         server: Arc::default(),
         log: log.clone(),
@@ -123,17 +123,17 @@ async fn an_impossible_response_is_rejected_before_it_reaches_openraft() {
 /// reported a healthy majority although it could commit nothing.
 #[tokio::test(start_paused = true)]
 async fn answers_to_heartbeats_are_ignored_shortly_after_a_failed_append() {
-    let (contacts, peer) = (PeerAnswerTracker::default(), NodeId(2));
+    let (peer_answers, peer) = (PeerAnswerTracker::default(), NodeId(2));
     let is_heard = async || {
         sleep(Duration::from_secs(2)).await;
-        contacts.record_call_result(peer, CallClass::Consensus, true);
-        contacts.last_answered_at(peer) == Some(Instant::now())
+        peer_answers.record_call_result(peer, CallClass::Consensus, true);
+        peer_answers.last_answered_at(peer) == Some(Instant::now())
     };
     assert!(is_heard().await);
-    contacts.record_call_result(peer, CallClass::Snapshot, false);
+    peer_answers.record_call_result(peer, CallClass::Snapshot, false);
     assert!(!is_heard().await);
     assert!(is_heard().await, "the call was not repeated");
-    contacts.record_call_result(peer, CallClass::Snapshot, false);
-    contacts.record_call_result(peer, CallClass::Snapshot, true);
+    peer_answers.record_call_result(peer, CallClass::Snapshot, false);
+    peer_answers.record_call_result(peer, CallClass::Snapshot, true);
     assert!(is_heard().await);
 }

@@ -28,9 +28,9 @@ impl SimulatedCluster {
             let mut command = format!("{client}:{count}:").into_bytes();
             command.resize(command.len() + size, b'.');
             match running.raft.propose(command.clone()).await {
-                Ok(applied) => self.history.record_and_check_ack(applied.index, command),
+                Ok(applied) => self.history.on_acknowledged(applied.index, command),
                 Err(ProposeError::NotLeader { leader }) => {
-                    self.history.record_and_check_refusal(command);
+                    self.history.on_refused(command);
                     let random = NODE_IDS[self.with_rng(|rng| rng.index(NODE_IDS.len()))];
                     if leader.is_none() {
                         sleep(Duration::from_millis(20)).await;
@@ -41,7 +41,7 @@ impl SimulatedCluster {
                     self.history.update_counts(|counts| counts.unknown += 1);
                 }
                 Err(ProposeError::DiskFull) => {
-                    self.history.record_and_check_refusal(command);
+                    self.history.on_refused(command);
                     target = NODE_IDS[self.with_rng(|rng| rng.index(NODE_IDS.len()))];
                 }
                 Err(error) => panic!("unexpected refusal: {error}"),

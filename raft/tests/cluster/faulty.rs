@@ -104,7 +104,7 @@ pub(crate) async fn propose_until_committed(
             if let Ok(Ok(applied)) =
                 timeout(within / 3, running.raft.propose(command.clone())).await
             {
-                world.history.record_and_check_ack(applied.index, command);
+                world.history.on_acknowledged(applied.index, command);
                 return (running.raft.node(), running.raft.metrics().term);
             }
         }

@@ -127,13 +127,7 @@ impl History {
     }
 
     /// Records an applied command and checks invariant Q1: at each index, all nodes apply the same command and reach the same state.
-    fn record_and_check_applied_command(
-        &self,
-        node: NodeId,
-        index: u64,
-        command: &[u8],
-        digest: u64,
-    ) {
+    fn on_command_applied(&self, node: NodeId, index: u64, command: &[u8], digest: u64) {
         let mut facts = self.lock();
         assert!(
             !facts.refused.contains(command),
@@ -156,13 +150,7 @@ impl History {
         }
     }
 
-    fn record_and_check_snapshot_restore(
-        &self,
-        node: NodeId,
-        last: u64,
-        digest: u64,
-        is_start: bool,
-    ) {
+    fn on_snapshot_restored(&self, node: NodeId, last: u64, digest: u64, is_start: bool) {
         let mut facts = self.lock();
         if last > 0 {
             let known = facts.applied.get(&last).map(|(_, digest)| *digest);
@@ -207,14 +195,14 @@ impl History {
     }
 
     /// Records that `node` leads in `term`, and checks invariant Q2: a term has at most one leader.
-    pub(crate) fn record_and_check_leader(&self, term: Term, node: NodeId) {
+    pub(crate) fn on_leader_seen(&self, term: Term, node: NodeId) {
         let mut facts = self.lock();
         let known = *facts.leaders.entry(term.0).or_insert(node);
         assert_eq!(known, node, "Q2: two leaders in term {term}");
         facts.counts.elections = facts.leaders.len() as u64;
     }
 
-    pub(crate) fn record_and_check_ack(&self, index: LogIndex, command: Vec<u8>) {
+    pub(crate) fn on_acknowledged(&self, index: LogIndex, command: Vec<u8>) {
         let mut facts = self.lock();
         let applied = facts.applied.get(&index.0).map(|(command, _)| command);
         assert_eq!(
@@ -226,7 +214,7 @@ impl History {
         facts.acknowledged.insert(index.0, command);
     }
 
-    pub(crate) fn record_and_check_refusal(&self, command: Vec<u8>) {
+    pub(crate) fn on_refused(&self, command: Vec<u8>) {
         let mut facts = self.lock();
         let was_applied = facts
             .applied
@@ -334,7 +322,7 @@ impl StateMachine for HashingStateMachine {
             digest,
         };
         self.history
-            .record_and_check_applied_command(self.node, index.0, command, digest);
+            .on_command_applied(self.node, index.0, command, digest);
         digest.to_le_bytes().to_vec()
     }
 
@@ -358,7 +346,7 @@ impl StateMachine for HashingStateMachine {
         *self.state.lock().unwrap() = AppliedIndexAndHash { last, digest };
         let is_start = !*self.is_started.lock().unwrap();
         self.history
-            .record_and_check_snapshot_restore(self.node, last, digest, is_start);
+            .on_snapshot_restored(self.node, last, digest, is_start);
         Ok(())
     }
 }

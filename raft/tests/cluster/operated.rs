@@ -4,7 +4,7 @@
 //! Each recovery starts a new *incarnation* of the quorum with its own [`History`], which panics if two nodes apply different commands at
 //! one index. The operator is careless: after a recovery the old voters often keep running, and the recovered node keeps its directory id.
 
-mod keeper;
+mod membership_manager;
 mod operator;
 
 use std::cell::{Cell, RefCell};
@@ -226,10 +226,7 @@ impl ClusterWithOperator {
         host.process = Some(process.clone());
         self.hosts.borrow_mut().insert(node, host);
         let mut tasks = self.tasks.borrow_mut();
-        tasks.spawn_local(
-            self.clone()
-                .watch_for_two_leaders_or_fatal_error(process.clone()),
-        );
+        tasks.spawn_local(self.clone().watch_node(process.clone()));
         tasks.spawn_local(self.clone().maintain_membership(process));
     }
 
@@ -251,12 +248,12 @@ impl ClusterWithOperator {
     }
 
     /// For as long as `process` runs, checks that it has no fatal error and that each term has at most one leader (invariant Q2).
-    async fn watch_for_two_leaders_or_fatal_error(self: Rc<Self>, process: Process) {
+    async fn watch_node(self: Rc<Self>, process: Process) {
         let (node, mut leadership) = (process.raft.node(), process.raft.leadership());
         while self.is_running(&process) {
             let now = *leadership.borrow_and_update();
             if now.leader == Some(node) {
-                process.history.record_and_check_leader(now.term, node);
+                process.history.on_leader_seen(now.term, node);
             }
             tokio::select! {
                 biased;
@@ -284,7 +281,7 @@ impl ClusterWithOperator {
         .await
         {
             Ok(Ok(applied)) => {
-                process.history.record_and_check_ack(applied.index, command);
+                process.history.on_acknowledged(applied.index, command);
                 self.count_event_if(true, "acknowledged commands");
                 self.count_event_if(
                     process.incarnation < self.quorum_recovery_count(),
@@ -293,7 +290,7 @@ impl ClusterWithOperator {
                 return true;
             }
             Ok(Err(ProposeError::NotLeader { .. })) => {
-                process.history.record_and_check_refusal(command);
+                process.history.on_refused(command);
             }
             _ => {}
         }

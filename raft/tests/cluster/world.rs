@@ -135,7 +135,7 @@ impl SimulatedCluster {
             for number in 0..self.with_rng(|rng| rng.below(2000)) {
                 let command = format!("alone:{number}").into_bytes();
                 let applied = begun.propose(command.clone()).await.expect("it is alone");
-                self.history.record_and_check_ack(applied.index, command);
+                self.history.on_acknowledged(applied.index, command);
             }
             for node in &NODE_IDS[1..] {
                 self.start_node(*node).await;
@@ -241,11 +241,7 @@ impl SimulatedCluster {
             crashes,
         };
         self.running.borrow_mut().insert(node, running);
-        self.spawn(Rc::clone(self).watch_for_two_leaders_or_fatal_error(
-            node,
-            incarnation,
-            raft.clone(),
-        ));
+        self.spawn(Rc::clone(self).watch_node(node, incarnation, raft.clone()));
         let member = self.member(node);
         self.spawn(Rc::clone(self).maintain_membership(node, member, raft));
     }
@@ -267,17 +263,12 @@ impl SimulatedCluster {
 
     /// Records each term in which this process is the leader, to detect two leaders in one term. Also panics if Raft reports a fatal
     /// error, unless the test has stopped or replaced the process, or cut its power.
-    async fn watch_for_two_leaders_or_fatal_error(
-        self: Rc<Self>,
-        node: NodeId,
-        incarnation: u64,
-        raft: Raft,
-    ) {
+    async fn watch_node(self: Rc<Self>, node: NodeId, incarnation: u64, raft: Raft) {
         let mut leadership = raft.leadership();
         loop {
             let now = *leadership.borrow_and_update();
             if now.leader == Some(node) {
-                self.history.record_and_check_leader(now.term, node);
+                self.history.on_leader_seen(now.term, node);
             }
             tokio::select! {
                 changed = leadership.changed() => if changed.is_err() { return },
@@ -436,7 +427,7 @@ impl SimulatedCluster {
             command.resize(1000, b'.');
             let applied = raft.propose(command.clone()).await;
             let index = applied.expect("two are enough").index;
-            self.history.record_and_check_ack(index, command);
+            self.history.on_acknowledged(index, command);
         };
         self.disk(full).disk.limit_space(Some(0));
         let is_full = || {
@@ -477,7 +468,7 @@ impl SimulatedCluster {
             return;
         }
         if self.with_rng(|rng| rng.chance(30)) {
-            self.disconnect_process_but_keep_it_running(node);
+            self.make_process_stale(node);
         } else {
             self.kill_node(node, true);
         }
@@ -502,7 +493,7 @@ impl SimulatedCluster {
 
     /// Turns a node's process into a zombie: it keeps running, but the network delivers no more calls to it. After a random delay, the
     /// network delivers the zombie's outgoing calls, even if a new process has taken over its node id.
-    fn disconnect_process_but_keep_it_running(&self, node: NodeId) {
+    fn make_process_stale(&self, node: NodeId) {
         let Some(running) = self.running.borrow_mut().remove(&node) else {
             return;
         };

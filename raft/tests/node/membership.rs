@@ -1,4 +1,4 @@
-//! Tests membership changes and identity checks, with learners, voters and replaced disks.
+//! Tests membership changes and identity checks, with observers, voters and replaced disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -351,8 +351,8 @@ fn a_leader_sends_an_intact_snapshot_although_its_snapshot_file_is_damaged() {
         let size = std::fs::read(&path).unwrap().len();
         std::fs::write(&path, vec![0; size]).unwrap();
         let second = start_node(&wire, 2, 2).await;
-        let (id, learner) = member(2, 2);
-        raft.add_learner(id, learner).await.unwrap();
+        let (id, observer) = member(2, 2);
+        raft.add_learner(id, observer).await.unwrap();
         wait_until("it has the state", || second.journal.commands() == [[1]]).await;
         // Taking the next snapshot must succeed even if the old snapshot file is missing.
         std::fs::remove_file(path).unwrap();

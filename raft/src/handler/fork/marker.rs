@@ -45,12 +45,12 @@ impl LogDivergedMarkerFile {
         self.exists
     }
 
-    /// Creates the marker file when `is_found` becomes true, and removes the file when `is_found` becomes false. Runs until the node stops.
-    pub(super) async fn keep_in_sync_with_flag(self, mut is_found: watch::Receiver<bool>) {
+    /// Creates the marker file when `is_diverged` becomes true, and removes the file when `is_diverged` becomes false. Runs until the node stops.
+    pub(super) async fn keep_in_sync_with_flag(self, mut is_diverged: watch::Receiver<bool>) {
         // Whether the marker file exists on disk. `None` means unknown, because the last attempt to create or remove the file failed.
         let mut recorded = Some(self.exists);
-        while is_found.changed().await.is_ok() {
-            let is_forked = *is_found.borrow_and_update();
+        while is_diverged.changed().await.is_ok() {
+            let is_forked = *is_diverged.borrow_and_update();
             if recorded == Some(is_forked) {
                 continue;
             }
@@ -104,8 +104,8 @@ mod tests {
             LogDivergedMarkerFile::open(Arc::new(memory.clone()), Path::new("/log"), &config)
                 .unwrap()
         };
-        let (found, is_found) = watch::channel(false);
-        let following = tokio::spawn(open().keep_in_sync_with_flag(is_found));
+        let (found, is_diverged) = watch::channel(false);
+        let following = tokio::spawn(open().keep_in_sync_with_flag(is_diverged));
         memory.fails_next_sync.store(true, Ordering::SeqCst);
         found.send(true).unwrap();
         while !open().existed_when_opened() {

@@ -84,11 +84,11 @@ impl PeerClient {
         let called = timeout(limit, transport.call(&self.peer, class, request, limit)).await;
         let called = called.map_err(|_| TransportError::Broken("the request timed out".into()));
         let answer = match called.flatten() {
-            Ok(bytes) => self.decode_and_validate_response(&bytes, sent),
+            Ok(bytes) => self.read_answer(&bytes, sent),
             Err(error) => Err(error.into()),
         };
         self.network
-            .contacts
+            .peer_answers
             .record_call_result(self.peer.id, class, answer.is_ok());
         answer
     }
@@ -113,10 +113,10 @@ impl PeerClient {
                     entries: Vec::new(),
                     committed: None,
                 };
-                let line = Arc::clone(self);
+                let peer_client = Arc::clone(self);
                 heartbeats.spawn(async move {
                     // Ignore the response. If the peer has a higher vote, openraft learns that from the response to its own next call.
-                    drop(line.call(CallClass::Consensus, heartbeat).await);
+                    drop(peer_client.call(CallClass::Consensus, heartbeat).await);
                 });
             }
         }
@@ -133,11 +133,8 @@ impl PeerClient {
         }
     }
 
-    fn decode_and_validate_response(
-        &self,
-        bytes: &[u8],
-        sent: VoteRecord,
-    ) -> Result<Answer, CallError> {
+    /// Decodes a response, and checks that the called peer sent it and that any vote in it is possible.
+    fn read_answer(&self, bytes: &[u8], sent: VoteRecord) -> Result<Answer, CallError> {
         let response = rpc::decode_response(bytes).map_err(|_| CallError::Unreadable)?;
         if let Answer::Refused(refusal) = response.answer {
             return Err(CallError::Refused(refusal));

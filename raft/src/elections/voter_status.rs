@@ -1,9 +1,9 @@
-//! Determines whether a node is a voter, a learner or neither. A node counts as a member only if both its node id and directory id match.
+//! Determines whether a node is a voter, an observer or neither. A node counts as a member only if both its node id and directory id match.
 
 use crate::engine::Membership;
 use crate::types::{DirectoryId, NodeId};
 
-/// Whether a Raft membership lists a node as a voter, as a learner or not at all.
+/// Whether a Raft membership lists a node as a voter, as an observer or not at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VoterStatus {
     /// The node does not know the quorum's members yet. It is one of a new cluster's first nodes, or has an empty log and is waiting for
@@ -11,7 +11,7 @@ pub(crate) enum VoterStatus {
     Unknown,
     /// The membership does not list the node, or lists its id with another directory.
     NotAMember,
-    Learner,
+    Observer,
     Voter,
     /// The only voter.
     Alone,
@@ -29,7 +29,7 @@ impl VoterStatus {
         }
         let is_other = |voter: &NodeId| *voter != node;
         if membership.voter_ids().all(|voter| is_other(&voter)) {
-            Self::Learner
+            Self::Observer
         } else if membership.voter_ids().any(|voter| is_other(&voter)) {
             Self::Voter
         } else {
@@ -37,7 +37,7 @@ impl VoterStatus {
         }
     }
 
-    /// Whether the node may grant votes. A learner may vote too, because a log entry that it has not yet received may have made it a voter.
+    /// Whether the node may grant votes. An observer may vote too, because a log entry that it has not yet received may have made it a voter.
     pub(crate) fn may_vote(self) -> bool {
         self != Self::NotAMember
     }
@@ -74,7 +74,7 @@ mod tests {
         assert_eq!(status(&Membership::default()), VoterStatus::Unknown);
         assert_eq!(status(&membership(&[1, 2, 3], &all)), VoterStatus::Voter);
         assert_eq!(status(&membership(&[1], &all)), VoterStatus::Alone);
-        assert_eq!(status(&membership(&[2, 3], &all)), VoterStatus::Learner);
+        assert_eq!(status(&membership(&[2, 3], &all)), VoterStatus::Observer);
         let without = membership(&[2, 3], &all[1..]);
         assert_eq!(status(&without), VoterStatus::NotAMember);
         // The membership lists node 1 with directory 9 instead of directory 1, as after a disk replacement.

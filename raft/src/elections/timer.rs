@@ -101,17 +101,17 @@ pub(crate) struct ElectionTimer(Arc<SharedTimer>);
 
 #[derive(Debug)]
 struct SharedTimer {
-    lasting: Mutex<TimerState>,
+    state: Mutex<TimerState>,
     /// The number of calls from a leader that openraft is processing. The election timer cannot expire while this number is above zero.
     calls: AtomicUsize,
     /// When this node last received a request from a Raft leader.
-    heard: Mutex<Option<Instant>>,
+    last_leader_call: Mutex<Option<Instant>>,
     /// The number of elections that this node has taken part in, as a candidate or as a voter, since it last had a leader.
     elections: AtomicU32,
     /// The last term in which this node was a candidate.
-    stood_in: AtomicU64,
+    last_candidacy_term: AtomicU64,
     /// Whether another node of this cluster has contacted this process.
-    is_reached: AtomicBool,
+    was_called_by_member: AtomicBool,
     is_leader_lost: watch::Sender<bool>,
 }
 
@@ -126,17 +126,17 @@ impl Drop for TimerSuspensionGuard {
 
 impl ElectionTimer {
     pub(crate) fn new() -> Self {
-        let lasting = TimerState {
+        let state = TimerState {
             since: Instant::now(),
             last: RestartCause::Leader,
         };
         Self(Arc::new(SharedTimer {
-            lasting: Mutex::new(lasting),
+            state: Mutex::new(state),
             calls: AtomicUsize::new(0),
-            heard: Mutex::default(),
+            last_leader_call: Mutex::default(),
             elections: AtomicU32::new(0),
-            stood_in: AtomicU64::new(0),
-            is_reached: AtomicBool::new(false),
+            last_candidacy_term: AtomicU64::new(0),
+            was_called_by_member: AtomicBool::new(false),
             is_leader_lost: watch::Sender::new(false),
         }))
     }
@@ -164,15 +164,15 @@ impl ElectionTimer {
 
     /// Locks and returns the time at which a leader last called this process.
     pub(crate) fn lock_last_leader_call_time(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.heard.lock()
+        self.0.last_leader_call.lock()
     }
 
     pub(crate) fn record_rpc_from_member(&self) {
-        self.0.is_reached.store(true, Relaxed);
+        self.0.was_called_by_member.store(true, Relaxed);
     }
 
     pub(crate) fn was_called_by_member(&self) -> bool {
-        self.0.is_reached.load(Relaxed)
+        self.0.was_called_by_member.load(Relaxed)
     }
 
     /// Restarts the timer, as if a leader had just called.
@@ -198,7 +198,7 @@ impl ElectionTimer {
 
     /// Records that this node is requesting votes in `term`. The first call for a term counts one election and restarts the timer.
     pub(crate) fn record_candidacy_in_term(&self, term: u64) {
-        if self.0.stood_in.fetch_max(term, Relaxed) < term {
+        if self.0.last_candidacy_term.fetch_max(term, Relaxed) < term {
             self.0.elections.fetch_add(1, Relaxed);
             self.lock_state().since = Instant::now();
         }
@@ -228,8 +228,8 @@ impl ElectionTimer {
     }
 
     fn lock_state(&self) -> MutexGuard<'_, TimerState> {
-        let lasting = &self.0.lasting;
-        lasting.lock()
+        let state = &self.0.state;
+        state.lock()
     }
 
     /// Waits until the election timeout expires. `more` returns an extra delay, which is skipped when this node retries an election.
@@ -242,27 +242,27 @@ impl ElectionTimer {
     ) {
         let mut was_late = false;
         loop {
-            let lasting = *self.lock_state();
-            let limit = lasting.base_timeout(timing, jitter::random_fraction());
+            let state = *self.lock_state();
+            let limit = state.base_timeout(timing, jitter::random_fraction());
             // Never set `due` in the past. The code below treats a wake-up long after `due` as a sign that the process was suspended. But
             // the deadline may also have passed simply because the timer was restarted while this loop was asleep.
-            let mut due = (lasting.since + limit).max(Instant::now());
+            let mut due = (state.since + limit).max(Instant::now());
             sleep_until(due).await;
-            let mut longer = lasting.last.extra_timeout_for_slow_disks(
+            let mut longer = state.last.extra_timeout_for_slow_disks(
                 timing,
                 write(),
                 self.0.elections.load(Relaxed),
             );
-            if lasting.is_first_election_attempt() {
+            if state.is_first_election_attempt() {
                 longer += more();
             }
             let end = due + longer;
             // Sleep in steps, so that a restart of the timer cuts a long wait short.
-            while due < end && self.lock_state().since == lasting.since {
+            while due < end && self.lock_state().since == state.since {
                 due = end.min(due + timing.lease);
                 sleep_until(due).await;
             }
-            if self.lock_state().since != lasting.since {
+            if self.lock_state().since != state.since {
                 was_late = false;
             } else if self.0.calls.load(Relaxed) > 0 {
                 self.restart();
@@ -305,32 +305,32 @@ mod tests {
     /// longest log, and so be the only node that can win.
     #[tokio::test(start_paused = true)]
     async fn a_node_unfit_to_lead_delays_only_its_first_candidacy() {
-        let (silence, timing) = (ElectionTimer::new(), Timing::default());
+        let (timer, timing) = (ElectionTimer::new(), Timing::default());
         let more = Duration::from_secs(4);
         let wait = async || {
             let begin = Instant::now();
-            silence
+            timer
                 .wait_for_timeout(&timing, || more, Duration::default)
                 .await;
             begin.elapsed()
         };
         assert!(wait().await > more);
-        silence.note_pre_vote_started();
+        timer.note_pre_vote_started();
         assert!(wait().await < more);
-        silence.note_vote_refused(Ordering::Less);
+        timer.note_vote_refused(Ordering::Less);
         assert!(wait().await < timing.lease);
-        drop(silence.suspend_during_leader_call());
+        drop(timer.suspend_during_leader_call());
         assert!(wait().await > more);
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_timer_does_not_expire_during_a_leaders_call() {
-        let (silence, timing) = (ElectionTimer::new(), Timing::default());
-        let call = silence.suspend_during_leader_call();
+        let (timer, timing) = (ElectionTimer::new(), Timing::default());
+        let call = timer.suspend_during_leader_call();
         let waited = |within| {
             tokio::time::timeout(
                 within,
-                silence.wait_for_timeout(&timing, Duration::default, Duration::default),
+                timer.wait_for_timeout(&timing, Duration::default, Duration::default),
             )
         };
         assert!(waited(Duration::from_mins(1)).await.is_err());
