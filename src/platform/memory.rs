@@ -12,18 +12,18 @@ type Read<'a> = &'a dyn Fn(&Path) -> Option<String>;
 #[expect(unsafe_code, reason = "rustix has only the sysinfo of Linux")]
 pub fn usable_bytes() -> u64 {
     // SAFETY: the call takes no pointer.
-    let ask = |name| u64::try_from(unsafe { libc::sysconf(name) }).unwrap_or(u64::MAX);
+    let read_sysconf = |name| u64::try_from(unsafe { libc::sysconf(name) }).unwrap_or(u64::MAX);
     // rustix's `page_size` crashes under Valgrind, which the cost gates use.
-    let total = ask(libc::_SC_PHYS_PAGES).saturating_mul(ask(libc::_SC_PAGESIZE));
-    limit(&|path| crate::kernel_file(path)).map_or(total, |limit| limit.min(total))
+    let total = read_sysconf(libc::_SC_PHYS_PAGES).saturating_mul(read_sysconf(libc::_SC_PAGESIZE));
+    cgroup_limit(&|path| crate::kernel_file(path)).map_or(total, |limit| limit.min(total))
 }
 
 /// The lowest limit of the groups that this process is in, if there is one.
-fn limit(read: Read<'_>) -> Option<u64> {
+fn cgroup_limit(read: Read<'_>) -> Option<u64> {
     let groups = read(Path::new("/proc/self/cgroup"))?;
     let mounts = read(Path::new("/proc/self/mountinfo"))?;
     let limits = mounts.lines().filter_map(|line| {
-        let mount = Mount::parse(line)?;
+        let mount = CgroupMount::parse(line)?;
         let group = groups.lines().find_map(|line| mount.group(line))?;
         mount.limit(group, read)
     });
@@ -31,14 +31,14 @@ fn limit(read: Read<'_>) -> Option<u64> {
 }
 
 /// Where the groups that limit memory are shown.
-struct Mount<'a> {
+struct CgroupMount<'a> {
     /// What of the tree of groups is shown there: in a container often only its own.
     root: &'a Path,
     point: &'a Path,
     is_v2: bool,
 }
 
-impl<'a> Mount<'a> {
+impl<'a> CgroupMount<'a> {
     /// Reads a line of mountinfo: `id parent device root point options [tags] - type source options`.
     fn parse(line: &'a str) -> Option<Self> {
         let (place, kind) = line.split_once(" - ")?;
@@ -98,14 +98,14 @@ mod tests {
     const V2: &str = "42 32 0:39 / /sys/fs/cgroup rw,relatime shared:4 - cgroup2 cgroup2 rw";
     const NONE_V1: &str = "9223372036854771712";
 
-    fn limited(groups: &str, mounts: &[&str], files: &[(&str, &str)]) -> Option<u64> {
+    fn limit_with_files(groups: &str, mounts: &[&str], files: &[(&str, &str)]) -> Option<u64> {
         let mut all: BTreeMap<PathBuf, String> = files
             .iter()
             .map(|(path, text)| (Path::new("/sys/fs/cgroup").join(path), format!("{text}\n")))
             .collect();
         all.insert("/proc/self/cgroup".into(), groups.to_owned());
         all.insert("/proc/self/mountinfo".into(), mounts.join("\n"));
-        limit(&|path| all.get(path).cloned())
+        cgroup_limit(&|path| all.get(path).cloned())
     }
 
     /// Request buffers took an eighth of the machine's memory in a container that had less than that.
@@ -116,14 +116,14 @@ mod tests {
             ("a/memory.max", "268435456"),
             ("memory.max", "536870912"),
         ];
-        assert_eq!(limited("0::/a/b", &[V2], &files), Some(256 << 20));
-        assert_eq!(limited("0::/a/b", &[V2], &files[..1]), None);
+        assert_eq!(limit_with_files("0::/a/b", &[V2], &files), Some(256 << 20));
+        assert_eq!(limit_with_files("0::/a/b", &[V2], &files[..1]), None);
         let files = [
             ("memory/a/b/memory.limit_in_bytes", "1000"),
             ("memory/a/memory.limit_in_bytes", NONE_V1),
         ];
         let groups = "4:cpu,memory:/a/b\n2:cpuacct:/\n0::/";
-        assert_eq!(limited(groups, &[V1], &files), Some(1000));
+        assert_eq!(limit_with_files(groups, &[V1], &files), Some(1000));
     }
 
     /// With version 1 for memory and version 2 for the rest.
@@ -135,7 +135,7 @@ mod tests {
             ("unified/memory.max", "max"),
         ];
         let groups = "4:memory:/a\n0::/";
-        assert_eq!(limited(groups, &[V1, &v2], &files), Some(1000));
+        assert_eq!(limit_with_files(groups, &[V1, &v2], &files), Some(1000));
     }
 
     /// The path is the machine's, what is mounted is the container's.
@@ -144,20 +144,23 @@ mod tests {
         let mount = V1.replace(" / ", " /docker/4a ");
         let files = [("memory/memory.limit_in_bytes", "1000")];
         assert_eq!(
-            limited("4:memory:/docker/4a", &[&mount], &files),
+            limit_with_files("4:memory:/docker/4a", &[&mount], &files),
             Some(1000)
         );
-        assert_eq!(limited("4:memory:/", &[&mount], &files), Some(1000));
+        assert_eq!(
+            limit_with_files("4:memory:/", &[&mount], &files),
+            Some(1000)
+        );
         let below = [("memory/x/memory.limit_in_bytes", "500"), files[0]];
         assert_eq!(
-            limited("4:memory:/docker/4a/x", &[&mount], &below),
+            limit_with_files("4:memory:/docker/4a/x", &[&mount], &below),
             Some(500)
         );
     }
 
     #[test]
     fn without_groups_there_is_no_limit() {
-        assert_eq!(limited("", &[], &[]), None);
+        assert_eq!(limit_with_files("", &[], &[]), None);
         assert_eq!(limit(&|_| None), None);
         assert!((1 << 20..1 << 50).contains(&usable_bytes()));
     }
