@@ -376,7 +376,7 @@ impl SourceTopic {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MirrorChange {
     /// The hash of the mirror metadata ([`revision`](crate::image::MirrorsImage::revision)) that the broker saw when it prepared this
-    /// change. The controller rejects the change if the hash is different by now.
+    /// change. The controller refuses the change if the hash is different by now.
     pub revision: u64,
     /// The mirror's new state, or `None` to leave it unchanged.
     pub mirror: Option<Mirror>,

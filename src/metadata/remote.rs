@@ -134,7 +134,7 @@ pub struct RemoteStore {
     /// A counter that increases with each sweep (a deletion of unneeded objects). Every object is tagged with the generation in which its
     /// upload began.
     pub generation: u64,
-    /// The lowest `generation` that an object may have when a new reference to it is recorded. The controller rejects new references to
+    /// The lowest `generation` that an object may have when a new reference to it is recorded. The controller refuses new references to
     /// older objects (invariant T3). So an older object that is unreferenced stays unreferenced, and can safely be deleted.
     pub fence: u64,
     pub swept_at_ms: i64,
@@ -158,7 +158,7 @@ pub struct StoreHistory {
     /// The cluster's latest `Stamp`, a token that it also writes to the object store in order to detect clones of itself. After an
     /// upgrade, or after a recovery of the quorum, this is `None` until the cluster writes a new stamp.
     pub stamp: Option<Stamp>,
-    /// The partitions that reject writes, because a clone of this cluster has uploaded records for them that this cluster lacks. Each entry
+    /// The partitions that refuse writes, because a clone of this cluster has uploaded records for them that this cluster lacks. Each entry
     /// is a topic id and a partition index, and the list is sorted.
     pub overtaken: Vec<([u8; 16], i32)>,
 }
@@ -242,7 +242,7 @@ pub enum RemoteChange {
     /// Replaces the cluster's `Stamp` with `next`, provided that the current stamp is still `base`. A stamp is a token in the object store
     /// with which clones of a cluster detect each other.
     ///
-    /// A broker sends this change after it has found no clone's stamp in the store. The partitions that rejected writes because of a
+    /// A broker sends this change after it has found no clone's stamp in the store. The partitions that refused writes because of a
     /// clone (`StoreHistory::overtaken`) therefore accept writes again, unless a quorum recovery may have lost the references to their
     /// uploads.
     ///

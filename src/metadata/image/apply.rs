@@ -108,7 +108,7 @@ impl MetadataImage {
         for (position, record) in records.iter().enumerate() {
             self.apply_record(record)
                 .map_err(|reason| Rejection::Invalid { position, reason })?;
-            if is_broker_or_acl_related_record(record) {
+            if affects_brokers_or_acls(record) {
                 self.brokers_and_acls_version = LastChangeVersion(self.version.next());
             }
         }
@@ -171,7 +171,7 @@ impl MetadataImage {
             Record::MirroredTopic { topic, value } => {
                 let id = parse_topic_id(topic)?;
                 self.existing_or_kept(id).ok_or(RecordError::UnknownTopic)?;
-                self.mirrors.set_or_remove_mirrored_topic(id, Some(value));
+                self.mirrors.set_mirrored_topic(id, Some(value));
                 Ok(())
             }
             Record::StoreHistory(history) => {
@@ -191,7 +191,7 @@ impl MetadataImage {
                 let topic = self.existing_or_kept(id).ok_or(RecordError::UnknownTopic)?;
                 let partition = crate::PartitionIndex::from_wire(*partition)
                     .filter(|it| topic.partition(*it).is_some());
-                self.remote.set_or_remove_remote_log(
+                self.remote.set_remote_log(
                     (id, partition.ok_or(RecordError::UnknownPartition)?),
                     Some(value),
                 );
@@ -303,7 +303,7 @@ impl MetadataImage {
 
     fn remove_topic(&mut self, id: TopicId) -> Result<(), RecordError> {
         self.topics.remove(id)?;
-        self.mirrors.set_or_remove_mirrored_topic(id, None);
+        self.mirrors.set_mirrored_topic(id, None);
         self.remote.remove_topic(id);
         self.deletions.remove(id);
         self.configs.remove_resource(&ConfigResource::Topic(id));
@@ -322,7 +322,7 @@ impl MetadataImage {
             return purged_at.map_or(Ok(()), |_| Err(RecordError::UnknownTopic));
         }
         self.configs.remove_resource(&ConfigResource::Topic(id));
-        self.mirrors.set_or_remove_mirrored_topic(id, None);
+        self.mirrors.set_mirrored_topic(id, None);
         self.remote.remove_topic(id);
         if let Some(purged_at) = purged_at {
             self.deletions.insert(Deletion {
@@ -350,7 +350,7 @@ impl MetadataImage {
             self.directory_states = DirectoryStatesImage::default();
         }
         if lacks(Feature::Standby) {
-            self.mirrors.clear_standby_and_own_source_state();
+            self.mirrors.clear_standby_state();
         }
         if lacks(Feature::Failover) {
             self.mirrors.forget_mirror_histories();
@@ -401,7 +401,7 @@ impl MetadataImage {
     }
 }
 
-fn is_broker_or_acl_related_record(record: &Record) -> bool {
+fn affects_brokers_or_acls(record: &Record) -> bool {
     if let Record::Config { key, .. } = record {
         // `min.insync.replicas` counts as a change to the brokers, because it affects whether a slow or unreachable broker may join an ISR.
         return key == super::conditions::MIN_INSYNC_REPLICAS_KEY;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
-use crate::image::durability::asks_for_durability;
+use crate::image::durability::requires_durability;
 use crate::record::{Record, Resource};
 use crate::{BrokerId, TopicId};
 
@@ -124,7 +124,7 @@ impl ConfigsImage {
             .wrapping_sub(of(old.as_deref()))
             .wrapping_add(of(value));
         if let ConfigResource::Topic(id) = resource {
-            if asks_for_durability(&values) {
+            if requires_durability(&values) {
                 self.durable_topics.insert(id, ());
             } else {
                 self.durable_topics.remove(&id);

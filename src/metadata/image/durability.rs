@@ -12,7 +12,7 @@ const FLUSH_ON_ACK: &str = "flush.on.ack";
 const FLUSH_MESSAGES: &str = "flush.messages";
 
 /// Whether a topic's own settings make it wait for the disk. Defaults need no check, because the coordinators' topics have them too.
-pub(super) fn asks_for_durability(settings: &Overrides) -> bool {
+pub(super) fn requires_durability(settings: &Overrides) -> bool {
     let is = |key, value| settings.get(key).is_some_and(|it| it == value);
     is(FLUSH_ON_ACK, "true") || is(FLUSH_MESSAGES, "1")
 }

@@ -14,7 +14,7 @@ pub struct MirrorsImage {
     by_name: CowMap<Arc<str>, Arc<Mirror>>,
     pub(crate) topics: CowMap<TopicId, Arc<MirroredTopic>>,
     histories: CowMap<Arc<str>, Arc<MirrorHistory>>,
-    standings: CowMap<Arc<str>, Arc<Standing>>,
+    standby_states: CowMap<Arc<str>, Arc<Standing>>,
     site: Arc<Site>,
     digest: u64,
 }
@@ -32,11 +32,11 @@ impl MirrorsImage {
     /// Returns the mirror's `Standing`, which says whether the mirror makes this cluster a standby, and what the mirror last saw of its
     /// source cluster. Always `None` below feature level 20.
     pub fn standing(&self, name: &str) -> Option<&Arc<Standing>> {
-        self.standings.find(name)
+        self.standby_states.find(name)
     }
 
     pub(crate) fn standby_states(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Standing>)> {
-        self.standings.iter()
+        self.standby_states.iter()
     }
 
     /// This cluster's state as a source for the mirrors of other clusters, such as whether it was made read-only.
@@ -72,7 +72,7 @@ impl MirrorsImage {
         own.map(|(id, it)| (*id, it))
     }
 
-    /// A hash of all mirror metadata, or 0 if there is none. The controller uses it to reject a change that is based on outdated metadata.
+    /// A hash of all mirror metadata, or 0 if there is none. The controller uses it to refuse a change that is based on outdated metadata.
     pub const fn revision(&self) -> u64 {
         self.digest
     }
@@ -107,8 +107,10 @@ impl MirrorsImage {
 
     pub(super) fn set_standby_state(&mut self, name: &str, value: Option<&Standing>) {
         let old = match value {
-            Some(value) => self.standings.insert(name.into(), Arc::new(value.clone())),
-            None => self.standings.remove(name),
+            Some(value) => self
+                .standby_states
+                .insert(name.into(), Arc::new(value.clone())),
+            None => self.standby_states.remove(name),
         };
         self.update_digest(
             [old.as_deref(), value].map(|it| Some(Record::of_mirror_standing(name, it?))),
@@ -125,8 +127,9 @@ impl MirrorsImage {
         (*self.site != Site::default()).then(|| Record::Site(Box::new(Site::clone(&self.site))))
     }
 
-    pub(super) fn clear_standby_and_own_source_state(&mut self) {
-        for (name, _) in self.standings.clone().iter() {
+    /// Clears the mirrors' standby states, and this cluster's own state as a source.
+    pub(super) fn clear_standby_state(&mut self) {
+        for (name, _) in self.standby_states.clone().iter() {
             self.set_standby_state(name, None);
         }
         self.set_own_state_as_mirror_source(&Site::default());
@@ -140,11 +143,7 @@ impl MirrorsImage {
             .filter(|(_, mirror)| *mirror != NO_MIRROR && self.find(mirror).is_none())
     }
 
-    pub(super) fn set_or_remove_mirrored_topic(
-        &mut self,
-        id: TopicId,
-        value: Option<&MirroredTopic>,
-    ) {
+    pub(super) fn set_mirrored_topic(&mut self, id: TopicId, value: Option<&MirroredTopic>) {
         let old = match value {
             Some(value) => self.topics.insert(id, Arc::new(value.clone())),
             None => self.topics.remove(&id),
@@ -164,7 +163,7 @@ impl MirrorsImage {
             .histories
             .iter()
             .map(|(name, it)| Record::of_mirror_history(name, it));
-        let standings = self
+        let standby_states = self
             .standby_states()
             .map(|(name, it)| Record::of_mirror_standing(name, it));
         let topics = self
@@ -173,7 +172,7 @@ impl MirrorsImage {
             .map(|(id, it)| Record::of_mirrored_topic(*id, it));
         mirrors
             .chain(histories)
-            .chain(standings)
+            .chain(standby_states)
             .chain(topics)
             .chain(self.own_source_state_record())
     }

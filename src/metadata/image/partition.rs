@@ -50,7 +50,7 @@ pub struct PartitionImage {
     pub leader: Option<BrokerId>,
     /// The leader epoch. It also increases when the partition loses its leader.
     pub leader_epoch: LeaderEpoch,
-    /// Increases by one with each `PartitionChange` (invariant M2), so that the controller can reject requests based on an outdated state.
+    /// Increases by one with each `PartitionChange` (invariant M2), so that the controller can refuse requests based on an outdated state.
     pub partition_epoch: PartitionEpoch,
     /// Whether the leader is still recovering from an unclean election.
     pub recovery_state: RecoveryState,
@@ -199,11 +199,11 @@ impl PartitionImage {
         })
     }
 
-    /// Returns a copy with `is_handing_over` set to `is_asked`. The flag stays false if the partition has no leader, which can happen
+    /// Returns a copy with `is_handing_over` set to `is_pending`. The flag stays false if the partition has no leader, which can happen
     /// after a recovery of the quorum.
-    pub(super) fn with_leader_handover_pending(&self, is_asked: bool) -> Self {
+    pub(super) fn with_leader_handover_pending(&self, is_pending: bool) -> Self {
         Self {
-            is_handing_over: is_asked && self.leader.is_some(),
+            is_handing_over: is_pending && self.leader.is_some(),
             ..self.clone()
         }
     }

@@ -304,7 +304,7 @@ impl QuorumRecovery {
         logs: &LogsByPartition<'_>,
         owns_name: bool,
     ) -> Vec<Record> {
-        let mut name = topic_name_from_log_directories(logs).to_owned();
+        let mut name = topic_name_from_logs(logs).to_owned();
         let is_taken =
             image.topics.by_name(&name).is_some() || image.topics.colliding_name(&name).is_some();
         if is_taken || !owns_name {
@@ -330,7 +330,7 @@ impl QuorumRecovery {
 
 /// Takes the topic's name from the directory name of one of its logs. Prefers a log that its broker was still using, because the
 /// directory of a log that was taken out of service may have an outdated or truncated name.
-fn topic_name_from_log_directories<'a>(logs: &LogsByPartition<'a>) -> &'a str {
+fn topic_name_from_logs<'a>(logs: &LogsByPartition<'a>) -> &'a str {
     let named = logs.values().flatten().min_by_key(|log| log.is_displaced);
     named.map_or("", |&log| log.name.as_str())
 }
@@ -345,7 +345,7 @@ fn topics_with_unambiguous_names(
     let mut by_name: BTreeMap<_, Vec<TopicId>> = BTreeMap::new();
     for (id, logs) in unknown {
         by_name
-            .entry(squashed_name(topic_name_from_log_directories(logs)))
+            .entry(squashed_name(topic_name_from_logs(logs)))
             .or_default()
             .push(*id);
     }

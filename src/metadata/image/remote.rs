@@ -169,7 +169,7 @@ impl RemoteImage {
         (*self.history != StoreHistory::default()).then(|| self.history().clone().into())
     }
 
-    pub(super) fn set_or_remove_remote_log(
+    pub(super) fn set_remote_log(
         &mut self,
         key: (TopicId, PartitionIndex),
         log: Option<&RemoteLog>,
@@ -200,7 +200,7 @@ impl RemoteImage {
             .take_while(|key| key.0 == topic)
             .collect();
         for key in keys {
-            self.set_or_remove_remote_log(key, None);
+            self.set_remote_log(key, None);
         }
     }
 

@@ -281,19 +281,19 @@ impl TopicsImage {
         &mut self,
         topic: [u8; 16],
         partition: i32,
-        is_asked: bool,
+        is_pending: bool,
     ) -> Result<(), RecordError> {
         self.replace_partition(topic, partition, |old| {
-            Ok(old.with_leader_handover_pending(is_asked))
+            Ok(old.with_leader_handover_pending(is_pending))
         })
     }
 
     /// Cancels the pending leadership handovers of a topic that is being deleted. No broker would complete a handover of a deleted topic.
     pub(super) fn cancel_leader_handovers(&mut self, id: TopicId) -> Result<(), RecordError> {
         let topic = self.by_id(id).ok_or(RecordError::UnknownTopic)?;
-        let asked = topic.partitions().filter(|(_, it)| it.is_handing_over);
-        let asked: Vec<_> = asked.map(|(index, _)| index.get()).collect();
-        for partition in asked {
+        let handing_over = topic.partitions().filter(|(_, it)| it.is_handing_over);
+        let handing_over: Vec<_> = handing_over.map(|(index, _)| index.get()).collect();
+        for partition in handing_over {
             self.set_leader_handover_pending(id.to_bytes(), partition, false)?;
         }
         Ok(())

@@ -94,7 +94,7 @@ impl MirrorChange {
     }
 
     /// Whether the topics that this change deletes were deleted at the source, so that they need no protection here. A change that removes
-    /// anything else also stores the mirror or its standing, or creates the topics anew.
+    /// anything else also stores the mirror or its standby state, or creates the topics anew.
     pub fn follows_deletions(&self) -> bool {
         self.mirror.is_none() && self.standby.standing.is_none() && self.topics.is_empty()
     }
