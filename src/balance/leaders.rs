@@ -23,60 +23,62 @@ pub(super) fn spread(
         by_topic.entry(*topic).or_default().push(position);
     }
     for positions in by_topic.values() {
-        Order::new(places, None, positions, partitions).even_out(partitions);
+        Leaderships::new(places, None, positions, partitions).even_out(partitions);
     }
     if by_topic.len() > 1 {
         let all: Vec<_> = (0..partitions.len()).collect();
-        Order::new(places, Some(topics), &all, partitions).even_out(partitions);
+        Leaderships::new(places, Some(topics), &all, partitions).even_out(partitions);
     }
 }
 
 /// Who is the first of which partitions, and who could be.
-struct Order<'a> {
+struct Leaderships<'a> {
     /// The topic of each partition, if none may get less even.
     topics: Option<&'a [usize]>,
     counts: BTreeMap<BrokerId, usize>,
     /// The same by topic.
-    of_topics: BTreeMap<(usize, BrokerId), usize>,
+    counts_by_topic: BTreeMap<(usize, BrokerId), usize>,
     /// The partitions that one broker could hand over to another one.
-    ways: BTreeMap<(BrokerId, BrokerId), BTreeSet<usize>>,
+    transfers: BTreeMap<(BrokerId, BrokerId), BTreeSet<usize>>,
 }
 
-impl<'a> Order<'a> {
+impl<'a> Leaderships<'a> {
     fn new(
         places: &BTreeMap<BrokerId, Place>,
         topics: Option<&'a [usize]>,
         positions: &[usize],
         partitions: &[Vec<BrokerId>],
     ) -> Self {
-        let mut order = Self {
+        let mut leaderships = Self {
             topics,
             counts: places.keys().map(|id| (*id, 0)).collect(),
-            of_topics: BTreeMap::new(),
-            ways: BTreeMap::new(),
+            counts_by_topic: BTreeMap::new(),
+            transfers: BTreeMap::new(),
         };
         for position in positions {
             if let Some(replicas) = partitions.get(*position) {
-                order.lead(*position, replicas);
+                leaderships.add_leadership(*position, replicas);
             }
         }
-        order
+        leaderships
     }
 
     fn even_out(&mut self, partitions: &mut [Vec<BrokerId>]) {
-        while let Some(chain) = self.chain() {
+        while let Some(chain) = self.find_chain() {
             // Chosen before the first one goes: what holds for each step holds for all together.
             let steps = chain.iter().zip(chain.iter().skip(1));
-            let steps = steps.filter_map(|(from, to)| Some((self.free(*from, *to)?, *from, *to)));
+            let steps = steps.filter_map(|(from, to)| {
+                Some((self.transferable_partition(*from, *to)?, *from, *to))
+            });
             for (position, from, to) in steps.collect::<Vec<_>>() {
                 let Some(replicas) = partitions.get_mut(position) else {
                     continue;
                 };
-                self.give_up(position, from);
+                self.remove_leadership(position, from);
                 // The others stay in their order: the next leader is the same as before.
                 replicas.retain(|id| *id != to);
                 replicas.insert(0, to);
-                self.lead(position, replicas);
+                self.add_leadership(position, replicas);
             }
         }
     }
@@ -86,28 +88,28 @@ impl<'a> Order<'a> {
         topic.copied().unwrap_or_default()
     }
 
-    fn lead(&mut self, position: usize, replicas: &[BrokerId]) {
+    fn add_leadership(&mut self, position: usize, replicas: &[BrokerId]) {
         let Some((leader, others)) = replicas.split_first() else {
             return;
         };
         *self.counts.entry(*leader).or_default() += 1;
         let of_topic = (self.topic(position), *leader);
-        *self.of_topics.entry(of_topic).or_default() += 1;
+        *self.counts_by_topic.entry(of_topic).or_default() += 1;
         for other in others {
-            let way = self.ways.entry((*leader, *other)).or_default();
-            way.insert(position);
+            let transfer = self.transfers.entry((*leader, *other)).or_default();
+            transfer.insert(position);
         }
     }
 
-    fn give_up(&mut self, position: usize, leader: BrokerId) {
-        let own = self.ways.range_mut((leader, BrokerId::ZERO)..);
-        for (_, way) in own.take_while(|((first, _), _)| *first == leader) {
-            way.remove(&position);
+    fn remove_leadership(&mut self, position: usize, leader: BrokerId) {
+        let own = self.transfers.range_mut((leader, BrokerId::ZERO)..);
+        for (_, transfer) in own.take_while(|((first, _), _)| *first == leader) {
+            transfer.remove(&position);
         }
         let of_topic = (self.topic(position), leader);
         let counts = [
             self.counts.entry(leader).or_default(),
-            self.of_topics.entry(of_topic).or_default(),
+            self.counts_by_topic.entry(of_topic).or_default(),
         ];
         for count in counts {
             *count = count.saturating_sub(1);
@@ -115,17 +117,17 @@ impl<'a> Order<'a> {
     }
 
     /// A partition that one broker can hand over to the other.
-    fn free(&self, from: BrokerId, to: BrokerId) -> Option<usize> {
-        let mut way = self.ways.get(&(from, to))?.iter().copied();
-        let led = |topic, id| self.of_topics.get(&(topic, id)).copied().unwrap_or(0);
-        way.find(|position| {
+    fn transferable_partition(&self, from: BrokerId, to: BrokerId) -> Option<usize> {
+        let mut transfer = self.transfers.get(&(from, to))?.iter().copied();
+        let led = |topic, id| self.counts_by_topic.get(&(topic, id)).copied().unwrap_or(0);
+        transfer.find(|position| {
             let topic = self.topic(*position);
             self.topics.is_none() || led(topic, from) > led(topic, to)
         })
     }
 
     /// From a broker with many to one with at least two fewer: who hands over to whom.
-    fn chain(&self) -> Option<Vec<BrokerId>> {
+    fn find_chain(&self) -> Option<Vec<BrokerId>> {
         let mut by_count: Vec<_> = self
             .counts
             .iter()
@@ -135,10 +137,10 @@ impl<'a> Order<'a> {
         let fewest = by_count.first()?.0;
         let many = by_count.iter().rev();
         many.take_while(|(count, _)| *count > fewest + 1)
-            .find_map(|(count, from)| self.chain_from(*from, *count))
+            .find_map(|(count, from)| self.find_chain_from(*from, *count))
     }
 
-    fn chain_from(&self, from: BrokerId, count: usize) -> Option<Vec<BrokerId>> {
+    fn find_chain_from(&self, from: BrokerId, count: usize) -> Option<Vec<BrokerId>> {
         let mut before = BTreeMap::from([(from, from)]);
         let mut next = VecDeque::from([from]);
         while let Some(at) = next.pop_front() {
@@ -152,10 +154,10 @@ impl<'a> Order<'a> {
                 chain.reverse();
                 return Some(chain);
             }
-            let ways = self.ways.range((at, BrokerId::ZERO)..);
-            let ways = ways.take_while(|((leader, _), _)| *leader == at);
-            for (_, to) in ways.map(|(way, _)| *way) {
-                if !before.contains_key(&to) && self.free(at, to).is_some() {
+            let transfers = self.transfers.range((at, BrokerId::ZERO)..);
+            let transfers = transfers.take_while(|((leader, _), _)| *leader == at);
+            for (_, to) in transfers.map(|(transfer, _)| *transfer) {
+                if !before.contains_key(&to) && self.transferable_partition(at, to).is_some() {
                     before.insert(to, at);
                     next.push_back(to);
                 }

@@ -52,8 +52,9 @@ impl<'a> Loads<'a> {
 
     /// How many brokers can have a replica of a partition.
     pub(super) fn room_for(&self, position: usize) -> usize {
-        let can_have =
-            |id: &&BrokerId| self.is_open(**id) || (self.stays(**id) && self.has(position, **id));
+        let can_have = |id: &&BrokerId| {
+            self.is_open(**id) || (self.stays(**id) && self.has_replica(position, **id))
+        };
         self.places.keys().filter(can_have).count()
     }
 
@@ -87,15 +88,15 @@ impl<'a> Loads<'a> {
     }
 
     /// How many replicas of a partition, but for one of them, share a broker's rack.
-    fn neighbours(&self, position: usize, id: BrokerId, but: Option<BrokerId>) -> usize {
+    fn rack_neighbours(&self, position: usize, id: BrokerId, except: Option<BrokerId>) -> usize {
         let replicas = self.replicas.get(position).into_iter().flatten();
-        let others = replicas.filter(|other| **other != id && Some(**other) != but);
+        let others = replicas.filter(|other| **other != id && Some(**other) != except);
         others
             .filter(|other| self.rack(**other) == self.rack(id))
             .count()
     }
 
-    fn has(&self, position: usize, id: BrokerId) -> bool {
+    fn has_replica(&self, position: usize, id: BrokerId) -> bool {
         let replicas = self.replicas.get(position);
         replicas.is_some_and(|replicas| replicas.contains(&id))
     }
@@ -112,7 +113,7 @@ impl<'a> Loads<'a> {
             .collect::<Vec<_>>()
         {
             let count = self.replicas.get(position).map_or(0, Vec::len);
-            let next = (count <= factor).then(|| self.best(position, Some(leaving)));
+            let next = (count <= factor).then(|| self.best_broker(position, Some(leaving)));
             match next.flatten() {
                 Some(next) => self.replace(position, leaving, next),
                 None => self.remove(position, leaving),
@@ -122,7 +123,7 @@ impl<'a> Loads<'a> {
             && replicas.len() != factor
         {
             if replicas.len() < factor {
-                let Some(next) = self.best(position, None) else {
+                let Some(next) = self.best_broker(position, None) else {
                     return;
                 };
                 self.add(position, next);
@@ -143,7 +144,7 @@ impl<'a> Loads<'a> {
             let is_behind = out_of_sync.contains(id);
             let cannot_catch_up = is_behind && !self.is_open(*id);
             let is_follower = replicas.first() != Some(id);
-            let neighbours = self.neighbours(position, *id, None);
+            let neighbours = self.rack_neighbours(position, *id, None);
             let load = (self.count(*id), self.bytes(*id));
             (
                 cannot_catch_up,
@@ -157,11 +158,11 @@ impl<'a> Loads<'a> {
     }
 
     /// The broker for another replica: in a rack that has none of the partition, with the fewest replicas and bytes.
-    fn best(&self, position: usize, instead_of: Option<BrokerId>) -> Option<BrokerId> {
+    fn best_broker(&self, position: usize, instead_of: Option<BrokerId>) -> Option<BrokerId> {
         let open = self.places.keys().copied().filter(|id| self.is_open(*id));
-        let free = open.filter(|id| !self.has(position, *id));
+        let free = open.filter(|id| !self.has_replica(position, *id));
         free.min_by_key(|id| {
-            let neighbours = self.neighbours(position, *id, instead_of);
+            let neighbours = self.rack_neighbours(position, *id, instead_of);
             (neighbours, self.count(*id), self.bytes(*id), *id)
         })
     }
@@ -176,7 +177,7 @@ impl<'a> Loads<'a> {
                 if self.count(*from) <= self.count(*to) + 1 {
                     break;
                 }
-                if let Some(position) = self.movable(*from, *to) {
+                if let Some(position) = self.find_movable(*from, *to) {
                     self.replace(position, *from, *to);
                     return true;
                 }
@@ -200,7 +201,7 @@ impl<'a> Loads<'a> {
             if gap < GAP_BYTES_MIN.max(average / 5) {
                 break;
             }
-            if let Some((given, taken)) = self.exchangeable(fullest, other, gap) {
+            if let Some((given, taken)) = self.find_exchange(fullest, other, gap) {
                 self.replace(given, fullest, other);
                 self.replace(taken, other, fullest);
                 return true;
@@ -211,12 +212,12 @@ impl<'a> Loads<'a> {
 
     /// Two partitions whose exchange brings brokers with this gap nearest to each other. At most four bytes are copied for each
     /// that the gap shrinks by.
-    fn exchangeable(&self, full: BrokerId, other: BrokerId, gap: u64) -> Option<(usize, usize)> {
+    fn find_exchange(&self, full: BrokerId, other: BrokerId, gap: u64) -> Option<(usize, usize)> {
         let given = self.by_broker.get(&full)?.partitions.iter();
-        let given = given.filter(|(_, position)| self.can_go(*position, full, other));
+        let given = given.filter(|(_, position)| self.can_move(*position, full, other));
         let pairs = given.filter_map(|(size, given)| {
             // At best the one is larger by half of the gap.
-            let taken = self.nearest(other, full, size.saturating_sub(gap / 2))?;
+            let taken = self.nearest_in_size(other, full, size.saturating_sub(gap / 2))?;
             let smaller = self.size(taken);
             let (copied, closed) = (size + smaller, 2 * size.checked_sub(smaller)?);
             let left = gap.abs_diff(closed);
@@ -226,39 +227,43 @@ impl<'a> Loads<'a> {
     }
 
     /// A partition whose replica can go from one broker to the other: the one that makes their bytes most even.
-    fn movable(&self, from: BrokerId, to: BrokerId) -> Option<usize> {
+    fn find_movable(&self, from: BrokerId, to: BrokerId) -> Option<usize> {
         let half = self.bytes(from).saturating_sub(self.bytes(to)) / 2;
-        self.nearest(from, to, half)
+        self.nearest_in_size(from, to, half)
     }
 
     /// A partition whose replica can go from one broker to the other, of this size or the next smaller one, else of the next
     /// larger one.
-    fn nearest(&self, from: BrokerId, to: BrokerId, bytes: u64) -> Option<usize> {
+    fn nearest_in_size(&self, from: BrokerId, to: BrokerId, bytes: u64) -> Option<usize> {
         let partitions = &self.by_broker.get(&from)?.partitions;
-        let can_go = |(_, position): &&(u64, usize)| self.can_go(*position, from, to);
-        let below = partitions.range(..=(bytes, usize::MAX)).rev().find(can_go);
-        let above = || partitions.range((bytes, usize::MAX)..).find(can_go);
+        let can_move = |(_, position): &&(u64, usize)| self.can_move(*position, from, to);
+        let below = partitions
+            .range(..=(bytes, usize::MAX))
+            .rev()
+            .find(can_move);
+        let above = || partitions.range((bytes, usize::MAX)..).find(can_move);
         below.or_else(above).map(|(_, position)| *position)
     }
 
     /// Whether a replica can go from one broker to the other, and its partition is in as many racks then.
-    fn can_go(&self, position: usize, from: BrokerId, to: BrokerId) -> bool {
-        !self.has(position, to)
-            && self.neighbours(position, to, Some(from)) <= self.neighbours(position, from, None)
+    fn can_move(&self, position: usize, from: BrokerId, to: BrokerId) -> bool {
+        !self.has_replica(position, to)
+            && self.rack_neighbours(position, to, Some(from))
+                <= self.rack_neighbours(position, from, None)
     }
 
     fn size(&self, position: usize) -> u64 {
         self.partitions.get(position).map_or(0, |one| one.bytes)
     }
 
-    fn take(&mut self, position: usize, id: BrokerId) {
+    fn add_load(&mut self, position: usize, id: BrokerId) {
         let bytes = self.size(position);
         let load = self.by_broker.entry(id).or_default();
         load.bytes += bytes;
         load.partitions.insert((bytes, position));
     }
 
-    fn drop(&mut self, position: usize, id: BrokerId) {
+    fn remove_load(&mut self, position: usize, id: BrokerId) {
         let bytes = self.size(position);
         let load = self.by_broker.entry(id).or_default();
         load.bytes = load.bytes.saturating_sub(bytes);
@@ -266,22 +271,22 @@ impl<'a> Loads<'a> {
     }
 
     fn add(&mut self, position: usize, id: BrokerId) {
-        self.take(position, id);
+        self.add_load(position, id);
         if let Some(replicas) = self.replicas.get_mut(position) {
             replicas.push(id);
         }
     }
 
     fn remove(&mut self, position: usize, id: BrokerId) {
-        self.drop(position, id);
+        self.remove_load(position, id);
         if let Some(replicas) = self.replicas.get_mut(position) {
             replicas.retain(|replica| *replica != id);
         }
     }
 
     fn replace(&mut self, position: usize, from: BrokerId, to: BrokerId) {
-        self.drop(position, from);
-        self.take(position, to);
+        self.remove_load(position, from);
+        self.add_load(position, to);
         let replicas = self.replicas.get_mut(position).into_iter().flatten();
         for replica in replicas.filter(|replica| **replica == from) {
             *replica = to;
