@@ -143,7 +143,7 @@ pub fn all() -> Vec<(String, Level)> {
     let levels = levels();
     let nothing = Levels::default();
     let levels = levels.as_ref().unwrap_or(&nothing);
-    let of = |logger: &&str| (dotted(logger), levels.of(logger));
+    let of = |logger: &&str| (dotted(logger), levels.level_of(logger));
     LOGGERS.iter().map(of).collect()
 }
 
@@ -170,7 +170,7 @@ impl Levels {
     fn filter(&self) -> String {
         let given = Some(self.given.clone()).filter(|given| !given.is_empty());
         let loggers = LOGGERS.iter().map(|logger| {
-            let level = self.of(logger).directive();
+            let level = self.level_of(logger).directive();
             match *logger {
                 ROOT => level.to_owned(),
                 logger => format!("{logger}={level}"),
@@ -184,7 +184,7 @@ impl Levels {
     }
 
     /// The level of the nearest logger above, of those that were given or set.
-    fn of(&self, logger: &str) -> Level {
+    fn level_of(&self, logger: &str) -> Level {
         let given = self.given.split(',').filter_map(|directive| {
             let (target, level) = directive.rsplit_once('=').unwrap_or(("", directive));
             Some((target.trim(), Level::parse(level)?))
@@ -222,14 +222,14 @@ mod tests {
             given: "info,openraft=off".to_owned(),
             ..Levels::default()
         };
-        assert_eq!(levels.of("openraft"), Level::Fatal);
-        assert_eq!(levels.of("ottla::net"), Level::Info);
+        assert_eq!(levels.level_of("openraft"), Level::Fatal);
+        assert_eq!(levels.level_of("ottla::net"), Level::Info);
         levels.set.insert("ottla", Level::Warn);
         levels.set.insert("ottla::net", Level::Trace);
         levels.set.insert(ROOT, Level::Debug);
-        assert_eq!(levels.of("ottla::net"), Level::Trace);
-        assert_eq!(levels.of("ottla::node"), Level::Warn);
-        assert_eq!(levels.of("ottla_storage"), Level::Debug);
+        assert_eq!(levels.level_of("ottla::net"), Level::Trace);
+        assert_eq!(levels.level_of("ottla::node"), Level::Warn);
+        assert_eq!(levels.level_of("ottla_storage"), Level::Debug);
         let filter = levels.filter();
         assert!(filter.ends_with("ottla_storage=debug,debug"), "{filter}");
         assert!(EnvFilter::builder().parse(filter).is_ok());

@@ -16,7 +16,7 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
 /// How often a line is logged before the limit applies.
-const FREE_COUNT: u64 = 10;
+const UNLIMITED_COUNT: u64 = 10;
 /// A limited line is logged once in this time, and is forgotten if it does not occur for as long.
 const PERIOD: Duration = Duration::from_mins(1);
 /// The different lines that are remembered for one place. Further clients share one limit, and other lines are not limited.
@@ -24,22 +24,22 @@ const LINES_MAX: usize = 256;
 const PEER: &str = "peer";
 
 #[derive(Default)]
-pub(super) struct Repeats(Mutex<HashMap<Identifier, Place>>);
+pub(super) struct Repeats(Mutex<HashMap<Identifier, CallSite>>);
 
 /// The recent lines from one place in the code, by their digests.
 #[derive(Default)]
-struct Place(HashMap<u64, Line>);
+struct CallSite(HashMap<u64, Line>);
 
 struct Line {
     count: u64,
-    seen: MonoMillis,
-    logged: MonoMillis,
+    last_seen: MonoMillis,
+    last_logged: MonoMillis,
 }
 
-impl Place {
+impl CallSite {
     /// Returns how often the line has occurred, if it is to be logged now.
     fn admit(&mut self, now: MonoMillis, mut digest: u64, is_of_client: bool) -> Option<u64> {
-        self.0.retain(|_, line| now.since(line.seen) < PERIOD);
+        self.0.retain(|_, line| now.since(line.last_seen) < PERIOD);
         if self.0.len() >= LINES_MAX && !self.0.contains_key(&digest) {
             if !is_of_client {
                 return Some(1);
@@ -48,17 +48,17 @@ impl Place {
         }
         let line = self.0.entry(digest).or_insert(Line {
             count: 0,
-            seen: now,
-            logged: now,
+            last_seen: now,
+            last_logged: now,
         });
         line.count += 1;
-        line.seen = now;
+        line.last_seen = now;
         // The powers of two show the size of a burst that ends within the period.
-        (line.count <= FREE_COUNT
+        (line.count <= UNLIMITED_COUNT
             || line.count.is_power_of_two()
-            || now.since(line.logged) >= PERIOD)
+            || now.since(line.last_logged) >= PERIOD)
             .then(|| {
-                line.logged = now;
+                line.last_logged = now;
                 line.count
             })
     }
@@ -81,19 +81,20 @@ fn digest(event: &Event<'_>, is_of_client: bool) -> u64 {
 
 impl<S: Subscriber> Layer<S> for Repeats {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
-        let place = event.metadata();
-        if *place.level() > Level::WARN || place.target() == module_path!() {
+        let call_site = event.metadata();
+        if *call_site.level() > Level::WARN || call_site.target() == module_path!() {
             return true;
         }
-        let is_of_client = place.fields().field(PEER).is_some();
+        let is_of_client = call_site.fields().field(PEER).is_some();
         let (now, digest) = (crate::clock::mono(), digest(event, is_of_client));
-        let mut places = self.0.lock();
-        let count = places
-            .entry(place.callsite())
-            .or_default()
-            .admit(now, digest, is_of_client);
-        drop(places);
-        if let Some(count) = count.filter(|count| *count >= FREE_COUNT) {
+        let mut call_sites = self.0.lock();
+        let count =
+            call_sites
+                .entry(call_site.callsite())
+                .or_default()
+                .admit(now, digest, is_of_client);
+        drop(call_sites);
+        if let Some(count) = count.filter(|count| *count >= UNLIMITED_COUNT) {
             tracing::warn!(
                 "the next line has occurred {count} times, and is logged only once a minute or when that count doubles"
             );
@@ -108,10 +109,10 @@ mod tests {
 
     #[test]
     fn a_line_that_repeats_is_logged_once_a_minute_with_its_count() {
-        let mut place = Place::default();
+        let mut call_site = CallSite::default();
         let seconds = (0..140).chain([200]);
         let logged: Vec<_> = seconds
-            .filter_map(|second| place.admit(MonoMillis::from_millis(second * 1000), 7, false))
+            .filter_map(|second| call_site.admit(MonoMillis::from_millis(second * 1000), 7, false))
             .collect();
         assert_eq!(
             logged,
@@ -122,11 +123,11 @@ mod tests {
     #[test]
     fn many_clients_are_limited_together_and_no_line_about_a_partition_is_lost() {
         for (is_of_client, expected) in [(true, LINES_MAX + 16), (false, 1000)] {
-            let mut place = Place::default();
-            let logged =
-                (1..=1000).filter_map(|digest| place.admit(MonoMillis::ZERO, digest, is_of_client));
+            let mut call_site = CallSite::default();
+            let logged = (1..=1000)
+                .filter_map(|digest| call_site.admit(MonoMillis::ZERO, digest, is_of_client));
             assert_eq!(logged.count(), expected);
-            assert!(place.0.len() <= LINES_MAX + 1);
+            assert!(call_site.0.len() <= LINES_MAX + 1);
         }
     }
 }

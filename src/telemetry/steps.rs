@@ -17,16 +17,16 @@ use crate::clock;
 use crate::histogram::Histogram;
 
 /// A step of this length is logged.
-const LONG: Duration = Duration::from_millis(100);
+const LONG_STEP: Duration = Duration::from_millis(100);
 /// For this long after a line, a thread logs only a step that is twice as long.
-const QUIET: Duration = Duration::from_secs(10);
+const QUIET_PERIOD: Duration = Duration::from_secs(10);
 
 /// The histograms of one node, by the names of its threads.
 #[derive(Debug, Default)]
 pub struct Steps(Mutex<BTreeMap<String, Vec<Arc<Mutex<Histogram>>>>>);
 
 /// The state of an attached thread.
-struct Own {
+struct ThreadSteps {
     histogram: Arc<Mutex<Histogram>>,
     logged: Option<Logged>,
 }
@@ -38,7 +38,7 @@ struct Logged {
     step: Duration,
 }
 
-thread_local!(static OWN: RefCell<Option<Own>> = const { RefCell::new(None) });
+thread_local!(static THREAD_STEPS: RefCell<Option<ThreadSteps>> = const { RefCell::new(None) });
 
 impl Steps {
     /// Counts the steps of the calling thread from now on, under the thread's name.
@@ -47,7 +47,7 @@ impl Steps {
         let mut threads = self.0.lock();
         let namesakes = threads.entry(thread_name()).or_default();
         namesakes.push(histogram.clone());
-        OWN.set(Some(Own {
+        THREAD_STEPS.set(Some(ThreadSteps {
             histogram,
             logged: None,
         }));
@@ -74,7 +74,8 @@ fn thread_name() -> String {
 
 /// Records a step of the calling thread, if that is attached. `cause` is formatted only for a long step.
 pub fn record(step: Duration, cause: &dyn Display) {
-    let is_to_log = OWN.with_borrow_mut(|own| own.as_mut().is_some_and(|own| own.record(step)));
+    let is_to_log = THREAD_STEPS
+        .with_borrow_mut(|steps| steps.as_mut().is_some_and(|steps| steps.record(step)));
     if is_to_log {
         tracing::info!(
             thread = thread_name(),
@@ -85,15 +86,16 @@ pub fn record(step: Duration, cause: &dyn Display) {
     }
 }
 
-impl Own {
+impl ThreadSteps {
     /// Returns whether the step is to be logged.
     fn record(&mut self, step: Duration) -> bool {
         self.histogram.lock().record(step);
-        if step < LONG {
+        if step < LONG_STEP {
             return false;
         }
         let at = clock::uptime();
-        let is_news = |last: Logged| at.saturating_sub(last.at) >= QUIET || step >= 2 * last.step;
+        let is_news =
+            |last: Logged| at.saturating_sub(last.at) >= QUIET_PERIOD || step >= 2 * last.step;
         let is_to_log = self.logged.is_none_or(is_news);
         if is_to_log {
             self.logged = Some(Logged { at, step });
@@ -141,7 +143,7 @@ mod tests {
     fn only_attached_threads_count_and_namesakes_are_added_up() {
         let steps = Steps::default();
         let work = || {
-            record(LONG, &"before");
+            record(LONG_STEP, &"before");
             steps.attach();
             record(Duration::from_millis(3), &"after");
         };
@@ -160,12 +162,12 @@ mod tests {
 
     #[test]
     fn long_steps_do_not_flood_the_log_or_hide_a_much_longer_one() {
-        let mut own = Own {
+        let mut steps = ThreadSteps {
             histogram: Arc::default(),
             logged: None,
         };
         let logged =
-            [99, 100, 150, 199, 200, 100, 5000].map(|ms| own.record(Duration::from_millis(ms)));
+            [99, 100, 150, 199, 200, 100, 5000].map(|ms| steps.record(Duration::from_millis(ms)));
         assert_eq!(logged, [false, true, false, false, true, false, true]);
     }
 }

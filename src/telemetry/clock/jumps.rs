@@ -28,14 +28,13 @@ impl Jumps {
 
     /// The time that lies `age` before `now`, if the stretches do not count.
     pub fn rewind(&self, now: WallMillis, age: Duration) -> WallMillis {
-        let mut moment = now.saturating_sub(age).as_millis();
+        let mut time = now.saturating_sub(age).as_millis();
         for &(start, end) in self.0.iter().rev() {
-            if end > moment {
-                moment =
-                    moment.saturating_sub(end.min(now.as_millis()).saturating_sub(start).max(0));
+            if end > time {
+                time = time.saturating_sub(end.min(now.as_millis()).saturating_sub(start).max(0));
             }
         }
-        WallMillis::from_millis(moment)
+        WallMillis::from_millis(time)
     }
 }
 

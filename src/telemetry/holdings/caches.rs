@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
-use super::report::{Refusal, cure, largest};
+use super::report::{Refusal, cure, largest_holders};
 use super::{Holder, Kind};
 use crate::clock;
 use crate::problems::{Code, Problem};
@@ -30,7 +30,7 @@ impl Holder {
     pub fn report_refusal(&self, kind: Kind, limit: &'static str) {
         let account = &self.0;
         account.ledger.refusals[kind as usize].add(1);
-        let refusal = Refusal::naming(&account.client, kind, limit);
+        let refusal = Refusal::with_limit_text(&account.client, kind, limit);
         tracing::warn!("{refusal}");
         let refused = Refused {
             kind,
@@ -52,14 +52,14 @@ impl FullCaches {
 
 impl Refused {
     fn problem(&self, limit: &str, holders: &[Holder]) -> Problem {
-        let largest = largest(holders, &|it| it.count(self.kind), 1);
+        let largest = largest_holders(holders, &|it| it.count(self.kind), 1);
         let mut message = format!(
             "the broker has refused {} because of {limit}",
             self.kind.name()
         );
         for holder in &largest {
             message += "; ";
-            message += &holder.described(self.kind);
+            message += &holder.describe(self.kind);
         }
         let cure = format!(
             "{}; if this use is intended and the limit has a setting, raise it",

@@ -10,7 +10,7 @@ use crate::problems::{Code, Problem};
 /// How many clients a problem names.
 const NAMED_MAX: usize = 3;
 /// A client with less than this part of what the largest one holds is not named.
-const BYSTANDER_PART: u64 = 20;
+const BYSTANDER_DIVISOR: u64 = 20;
 
 /// Says why a client may not create more state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,12 +22,12 @@ impl Refusal {
     pub(super) fn new(client: &Client, kind: Kind, facts: Facts) -> Self {
         let limit = match facts.headroom {
             Some(_) => "running out of memory".to_owned(),
-            None => format!("its limit of {}", described_limit(kind.pool(), facts.limit)),
+            None => format!("its limit of {}", describe_limit(kind.pool(), facts.limit)),
         };
-        Self::naming(client, kind, &limit)
+        Self::with_limit_text(client, kind, &limit)
     }
 
-    pub(super) fn naming(client: &Client, kind: Kind, limit: &str) -> Self {
+    pub(super) fn with_limit_text(client: &Client, kind: Kind, limit: &str) -> Self {
         Self(format!(
             "the broker accepts no more {} from {client}, because it is close to {limit}; `ottla cluster health` names the \
              clients that hold the most",
@@ -36,7 +36,7 @@ impl Refusal {
     }
 }
 
-fn amount(pool: Pool, amount: u64) -> String {
+fn format_amount(pool: Pool, amount: u64) -> String {
     match pool {
         Pool::Descriptors => format!("{amount} connections"),
         Pool::Memory if amount < 10 << 20 => format!("{} KiB", amount.div_ceil(1 << 10)),
@@ -44,12 +44,12 @@ fn amount(pool: Pool, amount: u64) -> String {
     }
 }
 
-fn described_limit(pool: Pool, limit: u64) -> String {
+fn describe_limit(pool: Pool, limit: u64) -> String {
     let setting = match pool {
         Pool::Descriptors => "which follows from ulimit -n and from its memory",
         Pool::Memory => "client.state.max.bytes",
     };
-    format!("{} ({setting})", amount(pool, limit))
+    format!("{} ({setting})", format_amount(pool, limit))
 }
 
 pub(super) fn cure(kind: Kind) -> &'static str {
@@ -79,7 +79,7 @@ impl Holder {
         self.0.held.of(kind).count
     }
 
-    pub(super) fn described(&self, kind: Kind) -> String {
+    pub(super) fn describe(&self, kind: Kind) -> String {
         let count = self.count(kind);
         format!("{} holds {count} {}", self.0.client, kind.name())
     }
@@ -95,8 +95,8 @@ impl Holdings {
     /// The pools that are half full, the clients that hold unusually much, and the smaller limits that have lately refused a client.
     pub fn problems(&self) -> Vec<Problem> {
         let holders = self.holders();
-        let of_pools = Pool::ALL.map(|pool| self.of_pool(pool, &holders));
-        let of_kinds = Kind::ALL.map(|kind| of_kind(kind, &holders));
+        let of_pools = Pool::ALL.map(|pool| self.pool_problem(pool, &holders));
+        let of_kinds = Kind::ALL.map(|kind| kind_problem(kind, &holders));
         let of_caches = self.full_caches.problems(&holders);
         of_pools
             .into_iter()
@@ -106,26 +106,26 @@ impl Holdings {
             .collect()
     }
 
-    fn of_pool(&self, pool: Pool, holders: &[Holder]) -> Option<Problem> {
+    fn pool_problem(&self, pool: Pool, holders: &[Holder]) -> Option<Problem> {
         let limit = self.limit(pool);
         let used = self.used(pool);
         if used <= limit / 2 {
             return None;
         }
-        let largest = largest(holders, &|it| it.0.held.in_pool(pool), 1);
+        let largest = largest_holders(holders, &|it| it.0.held.in_pool(pool), 1);
         let first = largest.first()?;
         let headroom = self.headroom(pool);
         let room = match headroom {
             Some(it) => format!(
                 "about {} that the node's memory has room for",
-                amount(pool, limit.max(it.scarce_at))
+                format_amount(pool, limit.max(it.scarce_at))
             ),
-            None => described_limit(pool, limit),
+            None => describe_limit(pool, limit),
         };
-        let mut message = format!("clients use {} of {room}", amount(pool, used));
+        let mut message = format!("clients use {} of {room}", format_amount(pool, used));
         for holder in &largest {
             message += "; ";
-            message += &holder.described(holder.largest_kind(pool)?);
+            message += &holder.describe(holder.largest_kind(pool)?);
             let is_refused = holder.0.client != Client::Unknown && !holder.facts(pool).admits(1);
             if is_refused {
                 message += " and gets no more";
@@ -143,19 +143,19 @@ impl Holdings {
     }
 }
 
-fn of_kind(kind: Kind, holders: &[Holder]) -> Option<Problem> {
-    let largest = largest(holders, &|it| it.count(kind), kind.unusual_count());
+fn kind_problem(kind: Kind, holders: &[Holder]) -> Option<Problem> {
+    let largest = largest_holders(holders, &|it| it.count(kind), kind.unusual_count());
     if largest.is_empty() {
         return None;
     }
-    let described: Vec<_> = largest.iter().map(|it| it.described(kind)).collect();
+    let described: Vec<_> = largest.iter().map(|it| it.describe(kind)).collect();
     let problem = Problem::new(Code::ClientStateLarge, described.join("; "));
     let problem = problem.with_cure(cure(kind));
     Some(problem.affecting("client", largest.iter().map(|it| &it.0.client)))
 }
 
 /// The few holders with the most, among those that have at least `least`.
-pub(super) fn largest<'a>(
+pub(super) fn largest_holders<'a>(
     holders: &'a [Holder],
     measure: &dyn Fn(&Holder) -> u64,
     least: u64,
@@ -165,7 +165,7 @@ pub(super) fn largest<'a>(
     let mut large: Vec<_> = measured.filter(|(held, _)| *held >= least).collect();
     large.sort_by_key(|(held, _)| Reverse(*held));
     let most = large.first().map_or(0, |(held, _)| *held);
-    large.retain(|(held, _)| *held >= most / BYSTANDER_PART);
+    large.retain(|(held, _)| *held >= most / BYSTANDER_DIVISOR);
     let named = large.into_iter().take(NAMED_MAX);
     named.map(|(_, holder)| holder).collect()
 }

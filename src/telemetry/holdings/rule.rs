@@ -3,13 +3,13 @@
 /// A client may hold this many times what is still free. One client alone therefore stops at 8/9 of a pool, and the next at 8/9 of the rest.
 const HELD_PER_FREE: u64 = 8;
 /// A failover can load more than a pool holds. This part of what the known clients leave always counts as free, so small clients go on.
-const ALWAYS_FREE_PART: u64 = 64;
+const ALWAYS_FREE_DIVISOR: u64 = 64;
 /// The default limit refuses nothing until the node needs this much of its memory.
 const SCARCE_PERCENT: u64 = 65;
 /// Small clients are admitted up to here. The rest is for requests, and for the extra memory that a restart or a failover takes briefly.
 const FULL_PERCENT: u64 = 80;
 /// While memory is scarce, a client may hold this part of what is left. A leak starts anew after each restart, so it must not get most.
-const SCARCE_PART: u64 = 8;
+const SCARCE_DIVISOR: u64 = 8;
 
 /// What a client can make a node keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,22 +154,22 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    pub(super) fn admits(self, asked: u64) -> bool {
+    pub(super) fn admits(self, requested: u64) -> bool {
         let Some(headroom) = self.headroom else {
-            return self.is_within_limit(asked);
+            return self.is_within_limit(requested);
         };
         let left = headroom.full_at.saturating_sub(self.used);
-        self.used + asked <= headroom.scarce_at
-            || (self.used + asked <= self.limit && self.is_within_limit(asked))
-            || self.held + asked <= left / SCARCE_PART
+        self.used + requested <= headroom.scarce_at
+            || (self.used + requested <= self.limit && self.is_within_limit(requested))
+            || self.held + requested <= left / SCARCE_DIVISOR
     }
 
     /// The less is free, the smaller the clients that are refused. The largest holder is therefore always refused first.
-    fn is_within_limit(self, asked: u64) -> bool {
+    fn is_within_limit(self, requested: u64) -> bool {
         let of_known_clients = self.used.saturating_sub(self.loaded);
-        let always_free = self.limit.saturating_sub(of_known_clients) / ALWAYS_FREE_PART;
+        let always_free = self.limit.saturating_sub(of_known_clients) / ALWAYS_FREE_DIVISOR;
         let free_now = self.limit.saturating_sub(self.used).max(always_free);
-        let Some(free) = free_now.checked_sub(asked) else {
+        let Some(free) = free_now.checked_sub(requested) else {
             return false;
         };
         self.held <= free.saturating_mul(HELD_PER_FREE)
