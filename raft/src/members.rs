@@ -158,6 +158,7 @@ fn next_change_for_node(
     all: &[Seen],
     leaving: &Leaving,
 ) -> Option<Change> {
+    debug_assert!(all.contains(seen));
     let node = seen.node;
     let has_same_disk = |known: &Member| known.directory == seen.member.directory;
     let known = metrics.voters.get(&node);
@@ -206,6 +207,7 @@ fn is_healthy(metrics: &Metrics, node: NodeId) -> bool {
 
 /// Whether the healthy voters other than `node` are a majority of all voters.
 fn has_healthy_majority_without(metrics: &Metrics, node: NodeId) -> bool {
+    debug_assert!(metrics.voters.contains_key(&node));
     let others = metrics.voters.keys().filter(|voter| **voter != node);
     let healthy = others.filter(|voter| is_healthy(metrics, **voter));
     healthy.count() > metrics.voters.len() / 2
