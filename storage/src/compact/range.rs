@@ -149,6 +149,7 @@ pub(crate) fn choose_range_to_compact(
 }
 
 fn is_cleanable(segment: &SegmentCleaningInputs, log: &LogCleaningInputs) -> bool {
+    debug_assert!(segment.end > first_dirty_offset(log));
     let is_old = log.lag_min.is_zero()
         || segment
             .latest
@@ -157,6 +158,7 @@ fn is_cleanable(segment: &SegmentCleaningInputs, log: &LogCleaningInputs) -> boo
 }
 
 fn exceeds_max_compaction_lag(segment: &SegmentCleaningInputs, log: &LogCleaningInputs) -> bool {
+    debug_assert!(segment.end > first_dirty_offset(log));
     match (log.lag_max, segment.first) {
         // If the timestamp is far in the future, the record's real age is unknown. Treat such a segment as overdue too.
         (Some(lag_max), Some(first)) => {

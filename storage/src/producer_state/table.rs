@@ -80,6 +80,7 @@ impl Page {
 
     /// If the page is full, moves its upper half into a new page and returns that page.
     fn split_if_full(&mut self) -> Option<Self> {
+        debug_assert!(self.slots.len() <= PAGE_SLOTS_MAX);
         if self.slots.len() < PAGE_SLOTS_MAX {
             return None;
         }
@@ -252,6 +253,7 @@ impl ProducerTable {
 
     /// Reduces the length by `removed`, and drops the empty pages.
     fn on_producers_removed(&mut self, removed: usize) {
+        debug_assert!(removed <= self.len);
         if removed == 0 {
             return;
         }
