@@ -6,18 +6,18 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use ottla_client::mirror::SplitTransaction;
 use ottla_client::{Client, ClientError, Topics};
+use ottla_metadata::MetadataImage;
+use ottla_metadata::mirror::{OpenTransaction, Phase};
 use ottla_storage::time::WallMillis;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
+};
 
 use super::freeze::Endings;
 use super::local::{Local, topics_of};
 use super::status::Gathered;
-use crate::clock;
-use crate::metadata::MetadataImage;
-use crate::metadata::mirror::{OpenTransaction, Phase};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::write_txn_markers::{
-    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
-};
 
 /// The assumed maximum duration of a transaction. It covers the default
 /// `transaction.max.timeout.ms` plus the clock skew between two clusters.

@@ -3,14 +3,14 @@
 mod quotas;
 
 use ottla_client::mirror::{SincePromotion, SyncStatus};
+use ottla_metadata::acl::Acl;
+use ottla_metadata::mirror::{Mirror, MirrorHistory};
+use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
+use ottla_metadata::{MetadataImage, is_internal};
 use ottla_platform::collect::CollectTree as _;
 
 use super::acls::{self, Names, Reach};
 use super::selection::Selection;
-use crate::metadata::acl::Acl;
-use crate::metadata::mirror::{Mirror, MirrorHistory};
-use crate::metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
-use crate::metadata::{MetadataImage, is_internal};
 
 pub(super) type Quota = (QuotaEntity, QuotaKey, QuotaValue);
 

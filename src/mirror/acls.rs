@@ -13,15 +13,15 @@ mod remains;
 
 use std::collections::BTreeSet;
 
+use ottla_metadata::acl::{Acl, Permission, ResourceType};
+use ottla_metadata::image::AclsImage;
+use ottla_metadata::mirror::MirrorHistory;
 use ottla_platform::collect::CollectTree as _;
 
 use self::copies::Verdict;
 use self::patterns::{covers_any, implying, literals};
 use self::remains::Removal;
 use super::selection::Selection;
-use crate::metadata::acl::{Acl, Permission, ResourceType};
-use crate::metadata::image::AclsImage;
-use crate::metadata::mirror::MirrorHistory;
 
 pub(super) type Names<'a> = BTreeSet<&'a str>;
 

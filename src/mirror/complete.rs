@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use ottla_client::mirror::{OffsetRange, PartitionState, PartitionStatus, SyncStatus, TopicStatus};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
+use ottla_telemetry::listing::listed;
 
 use super::freeze::{Endings, NotYet};
 use super::partition::{Offsets, TopicPartition};
 use super::standby::rules::hidden;
-use crate::telemetry::listing::listed;
 
 /// Everything that a copy lacks.
 #[derive(Default)]

@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use ottla_metadata::MetadataImage;
+use ottla_metadata::mirror::Stop;
+use ottla_telemetry::listing::listed;
+
 use super::local::topics_of;
 use super::progress::WAYS_OUT;
-use crate::metadata::MetadataImage;
-use crate::metadata::mirror::Stop;
-use crate::telemetry::listing::listed;
 
 /// The complete stop reason for [`Contradiction::NewSource`].
 pub(super) const NEW_SOURCE: &str = "the source was recovered, restored or created anew, so the \
@@ -119,7 +120,7 @@ fn halt_for(stops: &[(&str, &Stop)], is_standby: bool) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mirror::progress::unusable;
+    use crate::progress::unusable;
 
     fn halt_of(reasons: &[&str], is_standby: bool) -> Option<String> {
         let stops = (0..).zip(reasons).map(|(partition, reason)| Stop {

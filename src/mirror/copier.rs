@@ -7,10 +7,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_broker::{Broker, apply};
 use ottla_client::{At, HostPort, Metadata, Said, Topic};
+use ottla_metadata::MetadataImage;
+use ottla_metadata::mirror::{Mirror, MirrorState};
 use ottla_platform::collect::CollectTree as _;
+use ottla_replica::throttle::Throttle;
+use ottla_replica::{Replica, ReplicaKey};
 use ottla_storage::LeaderEpoch;
 use ottla_storage::pace::Backoff;
+use ottla_telemetry::clock;
+use ottla_wire::error_code::ErrorCode;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -24,13 +31,6 @@ use super::settings::tombstones_last;
 use super::source::Source;
 use super::task;
 use super::topics::is_same_topic;
-use crate::broker::{Broker, apply};
-use crate::clock;
-use crate::metadata::MetadataImage;
-use crate::metadata::mirror::{Mirror, MirrorState};
-use crate::replica::{Replica, ReplicaKey};
-use crate::throttle::Throttle;
-use crate::wire::error_code::ErrorCode;
 
 /// The minimum and maximum delay between two requests for the source's metadata while a partition
 /// is not being fetched.

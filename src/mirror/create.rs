@@ -4,8 +4,17 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::mirror::{Receipt, SyncStatus, TopicReceipt};
 use ottla_client::{At, Metadata, Topics};
+use ottla_controller::decide::check_name;
+use ottla_metadata::feature::Feature;
+use ottla_metadata::mirror::{
+    Mirror, MirrorChange, MirrorHistory, MirrorOptions, MirrorState, MirroredTopic, SourceSecret,
+    StandbyChange,
+};
+use ottla_metadata::record::Record;
+use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
+use ottla_telemetry::listing::listed;
 
 use super::access::{Access, Here};
 use super::acls::Names;
@@ -17,16 +26,6 @@ use super::source::{explained, partitions_of};
 use super::standby::{Rights, keep, removals, rules};
 use super::sync::Syncer;
 use super::{group_settings, history, origin, schemas, topics};
-
-use crate::controller::decide::check_name;
-use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{
-    Mirror, MirrorChange, MirrorHistory, MirrorOptions, MirrorState, MirroredTopic, SourceSecret,
-    StandbyChange,
-};
-use crate::metadata::record::Record;
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::telemetry::listing::listed;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Direction {

@@ -3,10 +3,10 @@
 //! Copied topics get overrides where a different default matters, but anything that is created
 //! after a switch gets the standby's own defaults.
 
-use crate::config::{
+use ottla_config::{
     DELETED_TOPIC_RETENTION, Layers, StaticConfig, broker_keys, group_keys, topic_keys,
 };
-use crate::metadata::Overrides;
+use ottla_metadata::Overrides;
 
 /// The compared broker settings that are not defaults of topic settings.
 fn other_keys() -> impl Iterator<Item = &'static str> {

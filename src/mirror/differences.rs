@@ -2,16 +2,16 @@
 //! so that a switch does not hide them.
 
 use anyhow::Result;
+use ottla_metadata::mirror::PasswordPair;
+use ottla_metadata::schemas;
 use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::listing::listed;
 
 use super::local::topics_of;
 use super::standby::rules;
 use super::sync::Syncer;
 use super::users::{self, Salts};
 use super::{defaults, history};
-use crate::metadata::mirror::PasswordPair;
-use crate::metadata::schemas;
-use crate::telemetry::listing::listed;
 
 impl Syncer<'_> {
     /// The groups and the ACLs add their own differences. This compares the rest.

@@ -19,10 +19,20 @@ use anyhow::{Result, bail};
 use bytes::Bytes;
 use ottla_client::{At, Link, Said};
 use ottla_fetcher::{Ask, Position, Session, records_of, said};
+use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_platform::collect::CollectTree as _;
+use ottla_replica::ReplicaKey;
+use ottla_replica::following::Answer;
+use ottla_replica::mirrored::Step;
 use ottla_storage::pace::Backoff;
 use ottla_storage::time::WallMillis;
 use ottla_storage::{LeaderEpoch, Offset};
+use ottla_telemetry::clock;
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::fetch::{
+    FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, PartitionData,
+};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -33,16 +43,6 @@ use super::lane::{Lane, Route, Stage};
 
 use super::reread::SourceLog;
 use super::source::{Source, explained};
-use crate::clock;
-use crate::metadata::{PartitionIndex, TopicId};
-use crate::replica::ReplicaKey;
-use crate::replica::following::Answer;
-use crate::replica::mirrored::Step;
-use crate::wire::Uuid;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::fetch::{
-    FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, PartitionData,
-};
 
 /// How long the source may hold a fetch. While a partition is about to be ready, the wait starts at the minimum and doubles.
 const WAIT_MIN: Duration = Duration::from_millis(1);

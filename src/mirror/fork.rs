@@ -7,14 +7,14 @@ use ottla_client::{At, Client, ClientError, Isolation, Metadata, Topics};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
 use ottla_storage::batch::BatchHeader;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::offset_for_leader_epoch::{
+    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
 
 use super::last_batch::{Reply, differ};
 use super::partition::{Offsets, TopicPartition};
 use super::probe::{self, PROBES_MAX, Probe, Replies};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::offset_for_leader_epoch::{
-    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
 
 /// The expected maximum size of a batch. Each larger batch needs a request of its own.
 const BATCH_BYTES: usize = 1 << 20;

@@ -6,14 +6,14 @@ use std::time::Duration;
 use anyhow::Result;
 use ottla_client::RETRY_BACKOFF;
 use ottla_client::mirror::Receipt;
+use ottla_metadata::mirror::{PRODUCER_ID_MARGIN, Phase, Promotion};
+use ottla_metadata::{MetadataImage, TopicImage};
+use ottla_telemetry::clock;
 use tokio::time::{Instant, sleep};
 
 use super::groups::Bounds;
 use super::local::{Local, topics_of};
 use super::status::{Gathered, Scope};
-use crate::clock;
-use crate::metadata::mirror::{PRODUCER_ID_MARGIN, Phase, Promotion};
-use crate::metadata::{MetadataImage, TopicImage};
 
 pub(super) const SETTLE_WITHIN: Duration = Duration::from_secs(30);
 

@@ -8,22 +8,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, bail};
 use ottla_client::mirror::SincePromotion;
 use ottla_client::{ClientError, Said};
+use ottla_config::ConfigSource;
+use ottla_config::group_keys::GROUP_KEYS;
+use ottla_metadata::mirror::MirrorHistory;
+use ottla_metadata::{ConfigResource, MetadataImage};
 use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::listing::listed;
+use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_wire::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use ottla_wire::messages::list_config_resources::ListConfigResourcesRequest;
 
 use super::groups::{self, Groups};
 use super::history::{self, group_setting};
 use super::source::explained;
 use super::sync::Syncer;
-use crate::config::ConfigSource;
-use crate::config::group_keys::GROUP_KEYS;
-use crate::metadata::mirror::MirrorHistory;
-use crate::metadata::{ConfigResource, MetadataImage};
-use crate::telemetry::listing::listed;
-use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
-use crate::wire::messages::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-use crate::wire::messages::list_config_resources::ListConfigResourcesRequest;
 use judge::{Facts, Verdict};
 
 /// The resource type of groups, and how many of them one request names.

@@ -15,13 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result};
 use ottla_client::mirror::SyncStatus;
 use ottla_client::{Client, ClientError, Topics};
+use ottla_metadata::MetadataImage;
 use ottla_platform::collect::CollectTree as _;
+use ottla_wire::messages::list_groups::ListGroupsRequest;
 
 use super::local::{Local, topics_of};
 use super::source::explained;
 use super::sync::Syncer;
-use crate::metadata::MetadataImage;
-use crate::wire::messages::list_groups::ListGroupsRequest;
 use position::{Group, Kind};
 
 pub(super) use following::{Memory, follow};

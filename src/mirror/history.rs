@@ -2,15 +2,15 @@
 //! stores only the ACLs and quotas that it owns.
 
 use ottla_client::mirror::SincePromotion;
-use ottla_platform::collect::CollectTree as _;
-
-use super::local::topics_of;
-use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{
+use ottla_metadata::feature::Feature;
+use ottla_metadata::mirror::{
     Addition, Mirror, MirrorHistory, PromotedTopic, Standing, follows_source,
 };
-use crate::metadata::{ConfigResource, MetadataImage, Overrides, TopicId};
-use crate::wire::Uuid;
+use ottla_metadata::{ConfigResource, MetadataImage, Overrides, TopicId};
+use ottla_platform::collect::CollectTree as _;
+use ottla_wire::Uuid;
+
+use super::local::topics_of;
 
 pub(super) fn of(image: &MetadataImage, name: &str) -> MirrorHistory {
     match (image.mirrors().history(name), image.mirrors().find(name)) {

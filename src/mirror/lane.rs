@@ -11,23 +11,23 @@ use std::cell::{RefCell, RefMut};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ottla_broker::Broker;
 use ottla_client::mirror::OffsetRange;
+use ottla_config::TopicConfig;
+use ottla_metadata::mirror::OpenTransaction;
+use ottla_replica::Replica;
+use ottla_replica::mirrored::{NotTaken, Step};
+use ottla_replica::view::{Led, View};
 use ottla_storage::time::WallMillis;
 use ottla_storage::{LeaderEpoch, Offset};
+use ottla_telemetry::clock;
+use ottla_wire::Uuid;
 
 use super::contradiction::Contradiction;
 use super::feed::Feed;
 use super::partition::TopicPartition;
 use super::progress::{Log, Rules, Verdict, unusable};
 use super::status::{PartitionReport, Producers, Scope};
-use crate::broker::Broker;
-use crate::clock;
-use crate::config::TopicConfig;
-use crate::metadata::mirror::OpenTransaction;
-use crate::replica::Replica;
-use crate::replica::mirrored::{NotTaken, Step};
-use crate::replica::view::{Led, View};
-use crate::wire::Uuid;
 use state::{Observed, State};
 
 /// The feed that fetches the partition, with the topic id and the leader epoch at the source.

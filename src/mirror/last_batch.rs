@@ -5,8 +5,7 @@
 
 use ottla_storage::Offset;
 use ottla_storage::batch::BatchHeader;
-
-use crate::wire::error_code::ErrorCode;
+use ottla_wire::error_code::ErrorCode;
 
 /// A leader's response to a fetch of one offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +100,7 @@ pub(super) mod tests {
     use super::*;
 
     /// A batch with a record of this value at each of the `deltas`.
-    pub(in crate::mirror) fn batch(base: u32, epoch: u16, deltas: &[i32], value: &str) -> Vec<u8> {
+    pub(crate) fn batch(base: u32, epoch: u16, deltas: &[i32], value: &str) -> Vec<u8> {
         let mut builder = BatchBuilder::new()
             .base_offset(base.into())
             .leader_epoch(epoch.into());

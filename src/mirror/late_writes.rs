@@ -8,8 +8,11 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use ottla_client::mirror::OffsetRange;
 use ottla_client::{At, Metadata, Topic};
+use ottla_metadata::mirror::{MirrorState, MirroredTopic};
+use ottla_metadata::{MetadataImage, PartitionIndex};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
+use ottla_telemetry::listing::listed;
 
 use super::BrokerReport;
 use super::local::{find, topics_of};
@@ -19,9 +22,6 @@ use super::source::partitions_of;
 use super::sync::Syncer;
 use super::topics::is_same_topic;
 
-use crate::metadata::mirror::{MirrorState, MirroredTopic};
-use crate::metadata::{MetadataImage, PartitionIndex};
-use crate::telemetry::listing::listed;
 use judge::Relation;
 
 pub(super) const FILE: &str = "late-writes.json";

@@ -10,6 +10,12 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
+use ottla_broker::Broker;
+use ottla_broker::apply::partition_config;
+use ottla_metadata::mirror::MirrorState;
+use ottla_replica::repair::Lent;
+use ottla_replica::view::View;
+use ottla_replica::{Replica, ReplicaKey};
 use ottla_runtime::task;
 use ottla_storage::Offset;
 use tokio::task::spawn_blocking;
@@ -21,12 +27,6 @@ use super::local::find;
 use super::reread::SourceLog;
 use super::source::Source;
 use super::topics::is_same_topic;
-use crate::broker::Broker;
-use crate::broker::apply::partition_config;
-use crate::metadata::mirror::MirrorState;
-use crate::replica::repair::Lent;
-use crate::replica::view::View;
-use crate::replica::{Replica, ReplicaKey};
 use piece::{Piece, Surroundings};
 
 /// Each piece becomes a segment of its own.

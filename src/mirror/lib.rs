@@ -1,10 +1,12 @@
 //! Mirrors: copies of another cluster's topics that keep every offset (decision 0037).
 //!
-//! - A mirror's state is stored in the metadata. This module holds only state that it can rebuild.
+//! - A mirror's state is stored in the metadata. This crate holds only state that it can rebuild.
 //! - The local leader of each partition copies its records (`copier`). One broker copies everything
 //!   else (`sync`). An operator's command is executed by the broker that receives it (`orders`).
 //! - A `standby` is a mirror that copies a whole cluster exactly. `site` is the other end: this cluster as a source.
 //! - All of it runs on one thread, which starts with the first mirror or request.
+//!
+//! The public items of this crate exist for ottla's own parts and tests.
 
 mod aborts;
 mod access;
@@ -52,37 +54,38 @@ mod topics;
 mod users;
 mod verify;
 
-pub(crate) use selection::selects;
+pub use selection::selects;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use arc_swap::ArcSwap;
+use ottla_broker::Broker;
 use ottla_broker::duty::broker_in_charge;
 use ottla_broker::findings::FindingsFile;
+use ottla_broker::mirrors::{Asked, Call};
+use ottla_metadata::mirror::{Mirror, MirrorState};
+use ottla_metadata::{ImageVersion, MetadataImage};
 use ottla_quorum::{AddressRoster, carriers_with_roster};
 use ottla_runtime::task;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::broker::Broker;
-use crate::broker::mirrors::{Asked, Call};
-use crate::metadata::mirror::{Mirror, MirrorState};
-use crate::metadata::{ImageVersion, MetadataImage};
 use copier::Copier;
 use local::Local;
 use status::Scope;
 use sync::Findings;
 
-pub(crate) use status::BrokerReport;
+pub use status::{BrokerReport, PartitionReport};
 
 /// This broker's latest reports, from which the monitor takes its metrics.
-pub(crate) type Reports = ArcSwap<Vec<BrokerReport>>;
+pub type Reports = ArcSwap<Vec<BrokerReport>>;
 
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 /// Metadata changes that arrive within this time are processed together.
@@ -98,7 +101,7 @@ const UNKNOWN_SCOPE: &str =
     "the request has an unknown scope: use the same release of `ottla` as the brokers";
 
 /// The mirrors of one node, before their thread has started.
-pub(crate) struct Mirrors {
+pub struct Mirrors {
     local: Local,
     reports: Arc<Reports>,
     calls: mpsc::Receiver<Call>,
@@ -106,7 +109,7 @@ pub(crate) struct Mirrors {
 }
 
 impl Mirrors {
-    pub(crate) fn new(
+    pub fn new(
         broker: &Arc<Broker>,
         roster: &AddressRoster,
         reports: Arc<Reports>,
@@ -125,7 +128,7 @@ impl Mirrors {
     }
 
     /// Returns once there is a mirror or a request.
-    pub(crate) async fn needed(&mut self) {
+    pub async fn needed(&mut self) {
         let mut applied = self.local.broker.applied.subscribe();
         let has_work = |image: &MetadataImage| {
             image.mirrors().iter().next().is_some() || !orphans::mirrors(image).is_empty()
@@ -139,7 +142,13 @@ impl Mirrors {
     }
 
     /// Runs until the future is dropped. Must be called inside a `LocalSet`.
-    pub(crate) async fn run(mut self) {
+    ///
+    /// The future is boxed, so that its code is compiled in this crate (decision 0030).
+    pub fn run(self) -> Pin<Box<dyn Future<Output = ()>>> {
+        Box::pin(self.serve())
+    }
+
+    async fn serve(mut self) {
         let mut applied = self.local.broker.applied.subscribe();
         let mut file = FindingsFile::load(&self.local.broker, late_writes::FILE).await;
         let agent = Rc::new(Agent {

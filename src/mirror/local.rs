@@ -6,26 +6,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use ottla_broker::Broker;
 use ottla_client::mirror::from_json;
 use ottla_client::{Client, RETRY_BACKOFF, Topics, printable};
+use ottla_config::registry;
+use ottla_metadata::feature::Feature;
+use ottla_metadata::mirror::{Mirror, MirrorChange, MirrorHistory, MirroredTopic, Standing};
+use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_platform::collect::CollectTree as _;
 use ottla_quorum::Carriers;
 use ottla_quorum::relay;
+use ottla_security::client::Login;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_mirrors::DescribeMirrorsRequest;
+use ottla_wire::messages::update_mirror::UpdateMirrorRequest;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::history;
 use super::shared_source::SharedSource;
 use super::status::{BrokerReport, Gathered, Scope};
-use crate::broker::Broker;
-use crate::config::registry;
-use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{Mirror, MirrorChange, MirrorHistory, MirroredTopic, Standing};
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::security::client::Login;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
-use crate::wire::messages::update_mirror::UpdateMirrorRequest;
 
 const REQUEST_WITHIN: Duration = Duration::from_secs(30);
 /// The longest time that an unresponsive broker can delay a status.

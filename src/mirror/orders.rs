@@ -2,6 +2,12 @@
 
 use anyhow::{Result, anyhow, bail, ensure};
 use ottla_client::mirror::{Order, Receipt};
+use ottla_controller::command::MirrorError;
+use ottla_metadata::MetadataImage;
+use ottla_metadata::feature::Feature;
+use ottla_metadata::mirror::{
+    Mirror, MirrorChange, MirrorOptions, MirrorState, Phase, SourceSecret,
+};
 
 use super::contradiction::{Contradiction, NEW_SOURCE};
 use super::create::{self, Direction, Wish};
@@ -12,12 +18,6 @@ use super::reversal::Plan;
 use super::selection::{Selection, obstacle_to_standby};
 use super::sync::Syncer;
 use super::{history, promote, site, standby, verify};
-use crate::controller::command::MirrorError;
-use crate::metadata::MetadataImage;
-use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{
-    Mirror, MirrorChange, MirrorOptions, MirrorState, Phase, SourceSecret,
-};
 
 /// The maximum size of an order. Most of an order is stored in the metadata.
 const ORDER_BYTES_MAX: usize = 4 << 20;
@@ -304,7 +304,7 @@ async fn alter(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
+    use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
 
     #[test]
     fn only_an_abandoned_mirror_takes_its_rights_along() {

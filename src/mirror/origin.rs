@@ -8,6 +8,13 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::mirror::{Receipt, from_json};
 use ottla_client::{ClientError, Metadata, Topic};
+use ottla_metadata::epochs::is_jump;
+use ottla_metadata::mirror::{
+    MirrorChange, MirrorState, MirroredTopic, Phase, StandbyChange, Standing, Stop,
+};
+use ottla_metadata::{MetadataImage, TopicImage};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_mirrors::DescribeMirrorsRequest;
 
 use super::contradiction::{self, Contradiction, NEW_SOURCE};
 use super::create::receipt;
@@ -20,13 +27,6 @@ use super::standby::{NO_INVENTORY, Rights, check_resumable, keep, rules};
 use super::status::Scope;
 use super::sync::Syncer;
 use super::topics::{self, is_same_topic};
-use crate::metadata::epochs::is_jump;
-use crate::metadata::mirror::{
-    MirrorChange, MirrorState, MirroredTopic, Phase, StandbyChange, Standing, Stop,
-};
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
 
 /// `None` if the source is Kafka or an older ottla, or if the mirror's user may not describe the cluster.
 pub(super) async fn incarnation(source: &mut Source) -> Result<Option<String>> {

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_metadata::MetadataImage;
+use ottla_metadata::mirror::{Mirror, MirrorOptions, Phase, Promotion, SourceSecret};
 use ottla_platform::collect::CollectTree as _;
 use tokio::time::sleep;
 
@@ -13,8 +15,6 @@ use super::create::new_mirror;
 use super::local::Local;
 use super::promote::verdicts;
 use super::{aborts, freeze};
-use crate::metadata::MetadataImage;
-use crate::metadata::mirror::{Mirror, MirrorOptions, Phase, Promotion, SourceSecret};
 
 /// Every attempt uses the same phase, so a new broker in charge continues the work of the last one.
 const FROZEN: Phase = Phase::Frozen(1);

@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::{Context as _, Result};
+use ottla_metadata::{PartitionIndex, TopicImage};
 use ottla_storage::Offset;
-
-use crate::metadata::{PartitionIndex, TopicImage};
 
 /// An offset for each partition.
 pub(super) type Offsets = BTreeMap<TopicPartition, Offset>;

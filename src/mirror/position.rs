@@ -4,7 +4,7 @@
 //! versions. However, its brokers restart and register with new random ids. The mirror detects the
 //! rollback because it has already seen those versions without those registrations.
 
-use crate::metadata::mirror::{BrokerStart, SourcePosition};
+use ottla_metadata::mirror::{BrokerStart, SourcePosition};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Continuity {

@@ -7,14 +7,14 @@ use ottla_client::{ClientError, Link};
 use ottla_fetcher::records_of;
 use ottla_storage::batch::BatchHeader;
 use ottla_storage::{LeaderEpoch, Offset};
+use ottla_wire::Uuid;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use tokio::time::sleep;
 
 use super::feed::{TRANSFER_WITHIN, WAIT_MAX};
 use super::last_batch::Reply;
 use super::partition::TopicPartition;
-use crate::wire::Uuid;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 
 /// The most partitions that one request should name.
 pub(super) const PROBES_MAX: usize = 500;

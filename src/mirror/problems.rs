@@ -1,12 +1,12 @@
 //! Turns this broker's reports about mirrors into entries of the list of problems.
 
 use ottla_client::mirror::{PartitionState, PartitionStatus};
+use ottla_metadata::MetadataImage;
+use ottla_metadata::mirror::MirrorState;
+use ottla_telemetry::listing::listed;
+use ottla_telemetry::problems::{Code, Problem, Reporter};
 
 use super::BrokerReport;
-use crate::metadata::MetadataImage;
-use crate::metadata::mirror::MirrorState;
-use crate::telemetry::listing::listed;
-use crate::telemetry::problems::{Code, Problem, Reporter};
 
 pub(super) fn publish(reports: &[BrokerReport], image: &MetadataImage, reporter: &mut Reporter) {
     let (mut found, mut unchecked) = (Vec::new(), Vec::new());

@@ -8,14 +8,14 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_metadata::PartitionIndex;
+use ottla_metadata::mirror::Reversal;
+use ottla_replica::mirrored::Step;
 use ottla_storage::batch::{BatchHeader, Batches};
 use ottla_storage::time::WallMillis;
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::contradiction::Contradiction;
-use crate::metadata::PartitionIndex;
-use crate::metadata::mirror::Reversal;
-use crate::replica::mirrored::Step;
 
 /// Advice for the operator when a partition's history differs from the source's.
 pub(super) const WAYS_OUT: &str = "delete the local topic to copy it again, or keep this copy with `ottla mirror promote --force --topic`";

@@ -13,8 +13,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use ottla_client::mirror::{PartitionState, Receipt, SyncStatus, TopicReceipt, TopicStatus};
 use ottla_client::{At, Metadata, RETRY_BACKOFF};
+use ottla_metadata::mirror::{MirrorChange, MirrorState, Phase};
+use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
+use ottla_telemetry::clock;
+use ottla_telemetry::listing::listed;
 use tokio::time::{Instant, sleep};
 
 use super::complete::{Gaps, check_ends, named, open_transactions};
@@ -30,10 +34,6 @@ use super::standby::check_resumable;
 use super::status::{self, Gathered, Scope};
 use super::sync::Syncer;
 use super::{aborts, history, topics};
-use crate::clock;
-use crate::metadata::mirror::{MirrorChange, MirrorState, Phase};
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::telemetry::listing::listed;
 use verdicts::{Candidate, Motion};
 
 /// The source's end offsets must stay unchanged for this many checks, one second apart.

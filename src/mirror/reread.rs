@@ -6,16 +6,16 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use ottla_client::{Link, Said};
+use ottla_replica::Replica;
 use ottla_storage::batch::Batches;
 use ottla_storage::{LeaderEpoch, Offset};
+use ottla_wire::Uuid;
+use ottla_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_wire::records::Records;
 use tokio::time::sleep;
 
 use super::feed::{TRANSFER_WITHIN, WAIT_MAX};
 use super::source::explained;
-use crate::replica::Replica;
-use crate::wire::Uuid;
-use crate::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
-use crate::wire::records::Records;
 
 /// A read needs retries, because a source returns no records while it enforces a quota or loads
 /// them from its object store.

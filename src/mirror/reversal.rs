@@ -13,6 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use ottla_client::mirror::{KeptTopic, OffsetRange, SincePromotion, TopicReceipt, TopicStatus};
 use ottla_client::{Metadata, Topic};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::mirror::{MirrorChange, MirroredTopic, Phase, Reversal};
+use ottla_metadata::{MetadataImage, TopicId, TopicImage};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
 
@@ -24,9 +27,6 @@ use super::status::{Gathered, set_aside};
 use super::sync::Syncer;
 use super::topics::is_same_topic;
 use super::{freeze, groups, history};
-use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{MirrorChange, MirroredTopic, Phase, Reversal};
-use crate::metadata::{MetadataImage, TopicId, TopicImage};
 use facts::{Pair, Survey};
 use judge::{Aftermath, Counterpart, Fate, Pairing, Tail};
 

@@ -2,6 +2,8 @@
 
 use anyhow::{Context as _, Result, ensure};
 use ottla_client::{At, Client, Isolation, Metadata};
+use ottla_metadata::PartitionIndex;
+use ottla_metadata::schemas::TOPIC;
 use ottla_registry::Registry;
 use ottla_storage::batch::Batches;
 
@@ -9,8 +11,6 @@ use super::fork;
 use super::partition::TopicPartition;
 use super::sync::Syncer;
 use super::verify::fetch;
-use crate::metadata::PartitionIndex;
-use crate::metadata::schemas::TOPIC;
 
 const LISTED_MAX: usize = 100;
 

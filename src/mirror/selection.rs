@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow, ensure};
+use ottla_config::pattern::Pattern;
+use ottla_metadata::is_internal;
+use ottla_metadata::mirror::MirrorOptions;
 use ottla_platform::collect::CollectTree as _;
-
-use crate::config::pattern::Pattern;
-use crate::metadata::is_internal;
-use crate::metadata::mirror::MirrorOptions;
 
 const PATTERNS_MAX: usize = 100;
 /// The pattern that the manual recommends for selecting every name.
@@ -121,7 +120,7 @@ impl Selection {
 }
 
 /// Whether a mirror with these options copies the topic `name`.
-pub(crate) fn selects(options: &MirrorOptions, name: &str) -> bool {
+pub fn selects(options: &MirrorOptions, name: &str) -> bool {
     Selection::of(options).is_ok_and(|it| it.has_topic(name))
 }
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::config::{Layers, Tiering, broker_keys, registry, topic_keys};
-use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{follows_source_of, is_about_tiering};
-use crate::metadata::remote::TIERING;
-use crate::metadata::{MetadataImage, Overrides};
+use ottla_config::{Layers, Tiering, broker_keys, registry, topic_keys};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::mirror::{follows_source_of, is_about_tiering};
+use ottla_metadata::remote::TIERING;
+use ottla_metadata::{MetadataImage, Overrides};
 
 /// These settings decide which records a topic accepts and keeps, so they are copied even if the topic only inherits them.
 const INHERITED: [&str; 11] = [

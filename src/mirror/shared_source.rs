@@ -4,12 +4,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_broker::Broker;
+use ottla_metadata::mirror::Mirror;
 use ottla_platform::sync::Mutex;
 use ottla_runtime::task;
 
 use super::source::Source;
-use crate::broker::Broker;
-use crate::metadata::mirror::Mirror;
 
 const KEPT_FOR: Duration = Duration::from_secs(30);
 

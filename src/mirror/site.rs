@@ -8,20 +8,20 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::mirror::{Inventory, from_json};
 use ottla_client::{RETRY_BACKOFF, Topics};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::mirror::{
+    BrokerStart, MirrorChange, MirrorState, NO_MIRROR, ReadOnly, Site, SourcePosition,
+};
+use ottla_metadata::{ImageVersion, MetadataImage, TopicId, TopicImage, is_internal};
 use ottla_platform::collect::CollectTree as _;
+use ottla_security::principal;
+use ottla_wire::messages::describe_mirrors::DescribeMirrorsRequest;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::history;
 use super::local::Local;
 use super::status::Scope;
 use super::users::{self, Export};
-use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{
-    BrokerStart, MirrorChange, MirrorState, NO_MIRROR, ReadOnly, Site, SourcePosition,
-};
-use crate::metadata::{ImageVersion, MetadataImage, TopicId, TopicImage, is_internal};
-use crate::security::principal;
-use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
 
 /// If the controller has not stored a new incarnation within this time, the position is sent without one.
 const DRAW_WITHIN: Duration = Duration::from_secs(3);

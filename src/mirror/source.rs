@@ -5,34 +5,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use ottla_broker::Broker;
 use ottla_client::mirror::{Inventory, from_json, login};
 use ottla_client::{
     At, Client, ClientError, Isolation, Metadata, Said, Topics, all_acls_request, read_acls,
 };
+use ottla_config::ConfigSource;
+use ottla_metadata::Overrides;
+use ottla_metadata::acl::{Acl, Operation};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::mirror::{Mirror, MirrorOptions, SourcePosition, USERS_SCOPE};
+use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
 use ottla_platform::collect::CollectTree as _;
 use ottla_security::allowlist::Allowlist;
 use ottla_storage::Offset;
+use ottla_telemetry::listing::listed;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_client_quotas::DescribeClientQuotasRequest;
+use ottla_wire::messages::describe_cluster::DescribeClusterRequest;
+use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_wire::messages::describe_mirrors::DescribeMirrorsRequest;
+use ottla_wire::messages::describe_user_scram_credentials::DescribeUserScramCredentialsRequest;
+use ottla_wire::messages::metadata::MetadataRequest;
 
 use super::access::{Access, Quota};
 use super::partition::{Offsets, TopicPartition};
 use super::settings::{Described, Setting, in_topic_unit};
 use super::status::Scope;
 use super::users::Export;
-use crate::broker::Broker;
-use crate::config::ConfigSource;
-use crate::metadata::Overrides;
-use crate::metadata::acl::{Acl, Operation};
-use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{Mirror, MirrorOptions, SourcePosition, USERS_SCOPE};
-use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
-use crate::telemetry::listing::listed;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::describe_client_quotas::DescribeClientQuotasRequest;
-use crate::wire::messages::describe_cluster::DescribeClusterRequest;
-use crate::wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
-use crate::wire::messages::describe_mirrors::DescribeMirrorsRequest;
-use crate::wire::messages::describe_user_scram_credentials::DescribeUserScramCredentialsRequest;
-use crate::wire::messages::metadata::MetadataRequest;
 
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 /// The resource type of topics in `DescribeConfigs`, and how many of them one request names.

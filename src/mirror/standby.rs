@@ -10,6 +10,12 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::Metadata;
 use ottla_client::mirror::Receipt;
+use ottla_config::registry;
+use ottla_metadata::mirror::{Mirror, MirrorChange, MirrorState, Site, StandbyChange, Standing};
+use ottla_metadata::record::{Record, Resource};
+use ottla_metadata::{MetadataImage, TopicId};
+use ottla_security::principal;
+use ottla_telemetry::clock;
 
 use super::access::Access;
 use super::create::receipt;
@@ -18,12 +24,6 @@ use super::selection::obstacle_to_standby;
 use super::sync::Syncer;
 use super::users::Export;
 use super::{groups, history};
-use crate::clock;
-use crate::config::registry;
-use crate::metadata::mirror::{Mirror, MirrorChange, MirrorState, Site, StandbyChange, Standing};
-use crate::metadata::record::{Record, Resource};
-use crate::metadata::{MetadataImage, TopicId};
-use crate::security::principal;
 
 /// The source's state that a standby copies besides topics and groups.
 pub(super) struct Original {

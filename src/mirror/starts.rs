@@ -7,8 +7,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ottla_client::{At, Client, ClientError};
+use ottla_config::topic_keys;
+use ottla_metadata::feature::Feature;
+use ottla_metadata::mirror::{Addition, MirrorChange, Phase};
+use ottla_metadata::{MetadataImage, TopicId};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
+use ottla_telemetry::clock;
 use tokio::time::Instant;
 
 use super::complete::{missing_start, named};
@@ -22,11 +27,6 @@ use super::status::Gathered;
 use super::sync::Syncer;
 use super::{contradiction, fork};
 
-use crate::clock;
-use crate::config::topic_keys;
-use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{Addition, MirrorChange, Phase};
-use crate::metadata::{MetadataImage, TopicId};
 use judge::Verdict;
 
 /// The partitions in which a cluster has records below `ends` that are still within their topic's `retention.ms`. Each cluster deletes

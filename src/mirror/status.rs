@@ -8,8 +8,12 @@ use ottla_client::Metadata;
 use ottla_client::mirror::{
     MirrorStatus, OffsetRange, PartitionState, PartitionStatus, SyncStatus, TopicStatus,
 };
+use ottla_metadata::mirror::{MirrorState, MirroredTopic, MissedRecords, OpenTransaction, Phase};
+use ottla_metadata::{MetadataImage, PartitionIndex, TopicId, TopicImage};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
+use ottla_telemetry::listing::listed;
+use ottla_wire::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::complete::{Gaps, missing_start, uncopied};
@@ -18,10 +22,6 @@ use super::history;
 use super::local::{Local, find, topics_of};
 use super::partition::{ADDED_LATER, TopicPartition};
 use super::sync::Findings;
-use crate::metadata::mirror::{MirrorState, MirroredTopic, MissedRecords, OpenTransaction, Phase};
-use crate::metadata::{MetadataImage, PartitionIndex, TopicId, TopicImage};
-use crate::telemetry::listing::listed;
-use crate::wire::Uuid;
 
 /// The field `scope` of `DescribeMirrors`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,21 +54,21 @@ impl Scope {
 
 /// One broker's report about one mirror.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct BrokerReport {
-    pub(crate) mirror: String,
+pub struct BrokerReport {
+    pub mirror: String,
     /// The bytes of records that the broker has fetched.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     /// The partitions that the broker leads.
-    pub(crate) partitions: Vec<PartitionReport>,
+    pub partitions: Vec<PartitionReport>,
     /// Only the broker that syncs the mirror fills in this field and `late_writes`.
-    pub(crate) sync: Option<SyncStatus>,
-    pub(crate) late_writes: BTreeMap<String, Vec<OffsetRange>>,
+    pub sync: Option<SyncStatus>,
+    pub late_writes: BTreeMap<String, Vec<OffsetRange>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct PartitionReport {
-    pub(crate) topic: String,
-    pub(crate) status: PartitionStatus,
+pub struct PartitionReport {
+    pub topic: String,
+    pub status: PartitionStatus,
     pub(super) topic_id: [u8; 16],
     pub(super) leader_epoch: i32,
     /// Whether every in-sync replica has exactly the leader's log.

@@ -9,10 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
+use ottla_broker::apply::topic_config;
 use ottla_client::mirror::{Inventory, OffsetRange, SyncStatus};
 use ottla_client::{Metadata, RETRY_BACKOFF};
+use ottla_metadata::acl::{Acl, Permission, ResourceType};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::mirror::{
+    Mirror, MirrorChange, MirrorState, PasswordPair, Phase, SourceTopic, Stop,
+};
+use ottla_metadata::{MetadataImage, TopicId};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::pace::Backoff;
+use ottla_telemetry::clock;
 use tokio::time::{Instant, sleep};
 
 use super::access::{Access, Here};
@@ -25,14 +33,6 @@ use super::standby::check_resumable;
 use super::status::{Gathered, Scope};
 use super::topics::{self, Comparison, is_same_topic};
 use super::{aborts, history, schemas};
-use crate::broker::apply::topic_config;
-use crate::clock;
-use crate::metadata::acl::{Acl, Permission, ResourceType};
-use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{
-    Mirror, MirrorChange, MirrorState, PasswordPair, Phase, SourceTopic, Stop,
-};
-use crate::metadata::{MetadataImage, TopicId};
 
 /// The initial delay after a round that has a problem, or whose offsets are ahead of the first copy
 /// of the records. The delay doubles up to the sync interval.

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use ottla_client::mirror::SyncStatus;
 use ottla_client::{Metadata, Topic};
+use ottla_config::Layers;
+use ottla_metadata::MetadataImage;
+use ottla_metadata::mirror::{Mirror, MirroredTopic, Phase, SourceTopic, is_about_tiering};
 use ottla_storage::time::WallMillis;
+use ottla_telemetry::listing::listed;
 
 use super::contradiction::ways_out;
 use super::local::topics_of;
 use super::reversal::Plan;
 use super::selection::{Selection, is_chosen};
 use super::settings::{Described, Target, tombstones_last};
-use crate::config::Layers;
-use crate::metadata::MetadataImage;
-use crate::metadata::mirror::{Mirror, MirroredTopic, Phase, SourceTopic, is_about_tiering};
-use crate::telemetry::listing::listed;
 
 /// Kafka's brokers keep their own state in these topics.
 const KAFKA_OWN: [&str; 2] = ["__remote_log_metadata", "__share_group_state"];

@@ -4,15 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash as _, Hasher as _};
 
 use anyhow::{Context as _, Result};
+use ottla_metadata::credential::{Credential, ScramHash};
+use ottla_metadata::image::UsersImage;
+use ottla_metadata::mirror::PasswordPair;
+use ottla_metadata::record::Record;
 use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::listing::listed;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
-
-use crate::metadata::credential::{Credential, ScramHash};
-use crate::metadata::image::UsersImage;
-use crate::metadata::mirror::PasswordPair;
-use crate::metadata::record::Record;
-use crate::telemetry::listing::listed;
 
 /// The users of a cluster, each with a hash of its salts if the cluster reports one. Every new
 /// password comes with a new salt.

@@ -7,11 +7,15 @@ use std::hash::{Hash as _, Hasher as _};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use ottla_broker::apply::topic_config;
 use ottla_client::mirror::{Compared, Holder, Receipt};
 use ottla_client::{At, Client, ClientError, Isolation, Topics};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
 use ottla_storage::batch::{Batches, EndTxnMarker};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_wire::records::Records;
 use siphasher::sip::SipHasher13;
 use tokio::time::Instant;
 
@@ -23,10 +27,6 @@ use super::partition::{TopicPartition, offset, promoted_end};
 use super::source::explained;
 use super::status::Scope;
 use super::sync::Syncer;
-use crate::broker::apply::topic_config;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
-use crate::wire::records::Records;
 
 const FETCH_BYTES: i32 = 1 << 20;
 const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;

@@ -7,7 +7,6 @@ mod checkup;
 pub mod cli;
 pub mod console;
 pub mod http;
-mod mirror;
 pub mod monitor;
 pub mod node;
 mod offline;

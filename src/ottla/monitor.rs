@@ -34,6 +34,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_client::remote::RemoteStatus;
+use ottla_mirror::Reports;
 use ottla_platform::sync::Mutex;
 use ottla_quorum::{AddressRoster, Carriers, carriers_with_roster, roster_of};
 use ottla_storage::time::WallMillis;
@@ -41,7 +42,6 @@ use ottla_storage::time::WallMillis;
 use crate::broker::Broker;
 use crate::clock;
 use crate::config::NodeConfig;
-use crate::mirror::Reports;
 use crate::net::{ConnectionCounts, ConnectionQuota};
 use crate::security::ClientSecurity;
 use crate::telemetry::counters::{Counter, Counters};

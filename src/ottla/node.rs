@@ -494,7 +494,7 @@ impl Node {
             Err(error) => return Err(abort_start(quorum, directories, error)),
         };
         let services = (
-            crate::mirror::Mirrors::new(
+            ottla_mirror::Mirrors::new(
                 &broker,
                 &monitor.roster(),
                 monitor.mirror_reports(),

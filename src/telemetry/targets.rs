@@ -24,6 +24,7 @@ pub(super) const CRATES: &[&str] = &[
     "coordinator",
     "fetcher",
     "metadata",
+    "mirror",
     "net",
     "platform",
     "quorum",

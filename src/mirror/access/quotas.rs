@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_metadata::image::QuotasImage;
+use ottla_metadata::mirror::MirrorHistory;
+use ottla_metadata::quota::QuotaValue;
 use ottla_platform::collect::CollectTree as _;
 
 use super::Quota;
-use crate::metadata::image::QuotasImage;
-use crate::metadata::mirror::MirrorHistory;
-use crate::metadata::quota::QuotaValue;
 
 /// The quotas that the mirror should own, and notes for the operator about the others.
 #[derive(Default)]

@@ -8,12 +8,13 @@ mod random;
 
 use std::collections::BTreeSet;
 
+use ottla_metadata::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
+use ottla_metadata::mirror::{MirrorState, SourceSecret};
+use ottla_metadata::record::Record;
+
 use super::*;
-use crate::metadata::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
-use crate::metadata::mirror::{MirrorState, SourceSecret};
-use crate::metadata::record::Record;
-use crate::mirror::history;
-use crate::mirror::selection::tests::options;
+use crate::history;
+use crate::selection::tests::options;
 
 const NAME: &str = "m";
 

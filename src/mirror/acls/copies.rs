@@ -1,11 +1,12 @@
 //! Decides whether and in which form one of the source's ACLs is copied.
 
+use ottla_metadata::acl::{Acl, Operation, Permission, ResourceType, WILDCARD};
+use ottla_metadata::is_internal;
+use ottla_metadata::schemas::{self, is_about_subjects};
+use ottla_security::principal::EVERYBODY;
+
 use super::Reach;
 use super::patterns::{covers_any, has_name_with_prefix, implying, limit, literals, prefix_of};
-use crate::metadata::acl::{Acl, Operation, Permission, ResourceType, WILDCARD};
-use crate::metadata::is_internal;
-use crate::metadata::schemas::{self, is_about_subjects};
-use crate::security::principal::EVERYBODY;
 
 pub(super) enum Verdict {
     /// The ACL applies here unchanged.

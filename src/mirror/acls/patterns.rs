@@ -1,9 +1,10 @@
 //! How the patterns of ACLs relate to each other and to topics.
 
+use ottla_metadata::acl::{Acl, PatternType, Permission, ResourceType, WILDCARD};
+use ottla_metadata::image::AclsImage;
+use ottla_security::principal::EVERYBODY;
+
 use super::Names;
-use crate::metadata::acl::{Acl, PatternType, Permission, ResourceType, WILDCARD};
-use crate::metadata::image::AclsImage;
-use crate::security::principal::EVERYBODY;
 
 /// The common prefix of all names that the ACL covers, or `None` if it covers a single name.
 pub(super) fn prefix_of(acl: &Acl) -> Option<&str> {

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use ottla_metadata::acl::{Acl, Operation, Permission, ResourceType};
+use ottla_metadata::image::AclsImage;
+use ottla_metadata::schemas::{self, is_about_subjects};
 use ottla_platform::collect::CollectTree as _;
+use ottla_security::principal::EVERYBODY;
 
 use super::patterns::{implying, literals, prefix_of};
 use super::{Names, Reach};
-use crate::metadata::acl::{Acl, Operation, Permission, ResourceType};
-use crate::metadata::image::AclsImage;
-use crate::metadata::schemas::{self, is_about_subjects};
-use crate::security::principal::EVERYBODY;
 
 pub(super) enum Remains {
     /// A reversal took over this wildcard or prefix ACL. The source has it only as literal ACLs,

@@ -4,18 +4,18 @@ use std::rc::Rc;
 
 use anyhow::Result;
 use ottla_client::{At, Said};
+use ottla_replica::ReplicaKey;
 use ottla_storage::batch::BatchHeader;
 use ottla_storage::{LogView, ReadError, ReadLimits};
+use ottla_wire::error_code::ErrorCode;
 use tokio::task::spawn_blocking;
 
 use super::Task;
-use crate::mirror::contradiction::Contradiction;
-use crate::mirror::lane::{Lane, Stage};
-use crate::mirror::last_batch::{Facts, Reply, Verdict};
-use crate::mirror::probe::{self, PROBES_MAX, Probe};
-use crate::mirror::source::explained;
-use crate::replica::ReplicaKey;
-use crate::wire::error_code::ErrorCode;
+use crate::contradiction::Contradiction;
+use crate::lane::{Lane, Stage};
+use crate::last_batch::{Facts, Reply, Verdict};
+use crate::probe::{self, PROBES_MAX, Probe};
+use crate::source::explained;
 
 impl Task {
     /// Compares as many of these partitions as fit in one response. The next round visits all of

@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use ottla_client::mirror::SyncStatus;
 use ottla_client::{Client, Said};
+use ottla_config::{agreement, broker_keys};
+use ottla_metadata::feature::Feature;
 use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::listing::listed;
+use ottla_wire::error_code::ErrorCode;
 use tokio::time::Instant;
 
 use super::judge::{self, Changes, Mode, Obstacle, Pair, Repeats, Rules};
 use super::position::{Bounds, Group, Kind, Later};
 use super::requests::{self, Outcome, Refusal};
 use super::{Groups, Occasion, is_exact};
-use crate::config::{agreement, broker_keys};
-use crate::metadata::feature::Feature;
-use crate::mirror::complete::named;
-use crate::mirror::history;
-use crate::mirror::partition::Offsets;
-use crate::mirror::source::explained;
-use crate::mirror::sync::Syncer;
-use crate::telemetry::listing::listed;
-use crate::wire::error_code::ErrorCode;
+use crate::complete::named;
+use crate::history;
+use crate::partition::Offsets;
+use crate::source::explained;
+use crate::sync::Syncer;
 
 /// The groups that do not have the source's offsets, each with its partitions.
 #[derive(Default)]
@@ -34,7 +34,7 @@ struct Leftovers {
 impl Groups {
     /// Stores these groups' offsets in this cluster, where they differ. A standby also deletes the
     /// groups and offsets that the source lacks.
-    pub(in crate::mirror) async fn copy(
+    pub(crate) async fn copy(
         &self,
         sync: &mut Syncer<'_>,
         bounds: &Bounds,

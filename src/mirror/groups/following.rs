@@ -8,23 +8,23 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use ottla_client::mirror::PartitionState;
 use ottla_client::{At, Metadata};
+use ottla_metadata::mirror::{MirroredTopic, Phase};
+use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
+use ottla_telemetry::listing::listed;
 use tokio::time::{Instant, sleep};
 
 use super::pending::{self, Choice, Cover, Goals, Log, Logs, Present, Waiting};
 use super::position::Group;
 use super::{Groups, Occasion, is_exact};
-use crate::metadata::mirror::{MirroredTopic, Phase};
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::mirror::complete::named;
-use crate::mirror::local::{find, topics_of};
-use crate::mirror::partition::{Offsets, TopicPartition};
-use crate::mirror::source::partitions_of;
-use crate::mirror::status::{Gathered, Scope};
-use crate::mirror::sync::Syncer;
-use crate::mirror::topics::{self, is_same_topic};
-use crate::telemetry::listing::listed;
+use crate::complete::named;
+use crate::local::{find, topics_of};
+use crate::partition::{Offsets, TopicPartition};
+use crate::source::partitions_of;
+use crate::status::{Gathered, Scope};
+use crate::sync::Syncer;
+use crate::topics::{self, is_same_topic};
 
 /// Even a copy that keeps up needs a moment for the latest records. The sync checks the logs again
 /// after each of these pauses, in milliseconds.
@@ -51,7 +51,7 @@ struct Pending {
 
 /// The state that one sync passes on to the next.
 #[derive(Default)]
-pub(in crate::mirror) struct Memory {
+pub(crate) struct Memory {
     /// Each group of the source as it was last copied.
     pub(super) source: BTreeMap<String, Group>,
     pub(super) renewed_at: Option<Instant>,
@@ -63,7 +63,7 @@ pub(in crate::mirror) struct Memory {
 impl Memory {
     /// Whether the copy had all records that the stored offsets depend on. `None` until this sync
     /// task has stored offsets.
-    pub(in crate::mirror) const fn is_confirmed(&self) -> Option<bool> {
+    pub(crate) const fn is_confirmed(&self) -> Option<bool> {
         self.is_confirmed
     }
 }
@@ -139,7 +139,7 @@ impl Reading {
 }
 
 /// Copies the offsets of `groups`, which were just read from the source, or those of an earlier sync.
-pub(in crate::mirror) async fn follow(sync: &mut Syncer<'_>, groups: Groups) -> Result<()> {
+pub(crate) async fn follow(sync: &mut Syncer<'_>, groups: Groups) -> Result<()> {
     let local = sync.local;
     let latest = Rc::new(Reading::of(sync, groups).await?);
     latest.groups.name_repeats(sync, &latest.ends());

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use ottla_coordinator::share::Fate;
 use ottla_storage::Offset;
+use ottla_telemetry::listing::listed;
+use ottla_wire::error_code::ErrorCode;
 
 use super::position::{Bounds, Commits, Group, Kind, Later, Position, Positions};
-use crate::coordinator::share::Fate;
-use crate::mirror::partition::{Offsets, TopicPartition};
-use crate::telemetry::listing::listed;
-use crate::wire::error_code::ErrorCode;
+use crate::partition::{Offsets, TopicPartition};
 
 /// The kind of mirror, which determines whether consumers may also have committed offsets here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use std::time::Duration;
 use ottla_storage::Offset;
 
 use super::position::Group;
-use crate::mirror::partition::TopicPartition;
+use crate::partition::TopicPartition;
 
 /// Offsets wait this long for partitions that do not advance. It is longer than a failover takes.
 const STALL_MAX: Duration = Duration::from_secs(30);
@@ -157,8 +157,8 @@ pub(super) fn choose(latest: Cover, waiting: Option<Waiting>, present: Present) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::PartitionIndex;
-    use crate::mirror::groups::position::{Kind, Later, Position};
+    use crate::groups::position::{Kind, Later, Position};
+    use ottla_metadata::PartitionIndex;
 
     fn key() -> TopicPartition {
         TopicPartition::new("t", PartitionIndex::ZERO)

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
 
+use ottla_coordinator::share::{Fate, Progress};
 use ottla_storage::Offset;
+use ottla_wire::error_code::ErrorCode;
 
-use crate::coordinator::share::{Fate, Progress};
-use crate::mirror::partition::TopicPartition;
-use crate::wire::error_code::ErrorCode;
+use crate::partition::TopicPartition;
 
 /// The local log start and high watermark of each partition whose offsets are copied.
-pub(in crate::mirror) type Bounds = BTreeMap<TopicPartition, RangeInclusive<Offset>>;
+pub(crate) type Bounds = BTreeMap<TopicPartition, RangeInclusive<Offset>>;
 
 /// For each partition: a position, `None` if nothing is committed, or the error that kept the
 /// coordinator from returning it.

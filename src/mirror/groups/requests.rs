@@ -7,32 +7,32 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
 use ottla_client::{Client, ClientError, CommittedOffsets, Link};
+use ottla_coordinator::share::Stored;
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
-
-use super::position::{Group, Kind, Later, Position, Positions};
-use crate::coordinator::share::Stored;
-use crate::mirror::partition::TopicPartition;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::alter_share_group_offsets::{
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic, CopiedProgress,
 };
-use crate::wire::messages::delete_groups::DeleteGroupsRequest;
-use crate::wire::messages::delete_share_group_offsets::{
+use ottla_wire::messages::delete_groups::DeleteGroupsRequest;
+use ottla_wire::messages::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
 };
-use crate::wire::messages::describe_share_group_offsets::{
+use ottla_wire::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
     DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponsePartition,
 };
-use crate::wire::messages::offset_commit::{
+use ottla_wire::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use crate::wire::messages::offset_delete::{
+use ottla_wire::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use crate::wire::versioned;
+use ottla_wire::versioned;
+
+use super::position::{Group, Kind, Later, Position, Positions};
+use crate::partition::TopicPartition;
 
 /// The format version in which a queue's progress includes its failure counts
 /// (docs/formats/share-groups.md).

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use ottla_client::Said;
+use ottla_metadata::feature::Feature;
 use ottla_platform::collect::CollectTree as _;
 use tokio::time::timeout;
 
 use super::position::{Bounds, Commits, Group, Kind, Position};
 use super::requests::{self, Refusal};
 use super::{Groups, judge};
-use crate::metadata::feature::Feature;
-use crate::mirror::freeze::NotYet;
-use crate::mirror::local::Local;
-use crate::mirror::partition::{Offsets, TopicPartition};
-use crate::mirror::reversal::Plan;
+use crate::freeze::NotYet;
+use crate::local::Local;
+use crate::partition::{Offsets, TopicPartition};
+use crate::reversal::Plan;
 
 /// The timeouts for renewing the offsets and for listing the groups. They limit how long an
 /// unavailable coordinator delays a forced promotion.
@@ -32,7 +32,7 @@ impl Group {
 }
 
 /// Commits the copied offsets again, so that they do not expire before their consumers start. Returns a note if that fails.
-pub(in crate::mirror) async fn renew(local: &Local, bounds: &Bounds) -> Option<String> {
+pub(crate) async fn renew(local: &Local, bounds: &Bounds) -> Option<String> {
     let renewed = async {
         let mut client = local.client();
         let mut is_all = true;
@@ -58,10 +58,7 @@ pub(in crate::mirror) async fn renew(local: &Local, bounds: &Bounds) -> Option<S
 
 /// Returns the warning about the groups of these topics, for a forced promotion whose offsets the
 /// mirror has not confirmed.
-pub(in crate::mirror) async fn name_unconfirmed(
-    local: &Local,
-    topics: &[String],
-) -> Option<String> {
+pub(crate) async fn name_unconfirmed(local: &Local, topics: &[String]) -> Option<String> {
     let mut client = local.client();
     let groups = match timeout(LIST_WITHIN, Groups::read_local(&mut client, &|_| true)).await {
         Ok(Ok(here)) => {
@@ -82,7 +79,7 @@ pub(in crate::mirror) async fn name_unconfirmed(
 
 /// Moves back the local positions that lie beyond `ends`, because a reversal puts other records
 /// there.
-pub(in crate::mirror) async fn rewind(local: &Local, ends: &Offsets, is_check: bool) -> Result<()> {
+pub(crate) async fn rewind(local: &Local, ends: &Offsets, is_check: bool) -> Result<()> {
     let mut client = local.client();
     let stores_progress = local.image().supports(Feature::Standby);
     for (name, group) in Groups::read_local(&mut client, &|_| true).await?.0 {
@@ -125,7 +122,7 @@ impl Groups {
     /// For each offset that the source also has, commits the local one again without its leader
     /// epoch, so that the sync treats it as a copy. No offset moves forward, so this can run before
     /// the reversal is stored.
-    pub(in crate::mirror) async fn yield_to(
+    pub(crate) async fn yield_to(
         &self,
         local: &Local,
         source: &Self,
@@ -140,7 +137,7 @@ impl Groups {
     }
 
     /// Commits the offsets that only this cluster has in the topics that are copied again.
-    pub(in crate::mirror) async fn carry_over(
+    pub(crate) async fn carry_over(
         &self,
         local: &Local,
         source: Option<&Self>,
@@ -155,11 +152,7 @@ impl Groups {
 
     /// Describes the commits of `carry_over` for the operator, because after an interruption those
     /// offsets remain only with the deleted topics.
-    pub(in crate::mirror) fn to_carry_over(
-        &self,
-        source: Option<&Self>,
-        plan: &Plan,
-    ) -> Vec<String> {
+    pub(crate) fn to_carry_over(&self, source: Option<&Self>, plan: &Plan) -> Vec<String> {
         let mut changes = Vec::new();
         for (name, group) in &self.0 {
             let commits = group.moved(|key, own| carried(source, plan, name, key, own, false));

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::mirror::{OffsetRange, PartitionState, PartitionStatus};
+use ottla_metadata::PartitionIndex;
+use ottla_metadata::mirror::{MirroredTopic, Phase};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LeaderEpoch, Offset};
 
-use crate::metadata::PartitionIndex;
-use crate::metadata::mirror::{MirroredTopic, Phase};
-use crate::mirror::progress::{Log, Progress, Rules};
+use crate::progress::{Log, Progress, Rules};
 
 /// With this many bytes above the high watermark, the next fetch waits. Otherwise the followers would fall out of the ISR.
 const UNREPLICATED_BYTES_MAX: usize = 1 << 20;
@@ -39,18 +39,18 @@ const NOT_ADVANCING: &str = "the copy lags and does not advance: check the mirro
 const SILENT: &str = "the source has not confirmed its end offset for a few seconds";
 
 /// The lane's part of the metadata.
-pub(in crate::mirror) struct Assignment {
-    pub(in crate::mirror) topic: Arc<MirroredTopic>,
+pub(crate) struct Assignment {
+    pub(crate) topic: Arc<MirroredTopic>,
     /// The local leader epoch that belongs to `topic`.
-    pub(in crate::mirror) leader_epoch: LeaderEpoch,
-    pub(in crate::mirror) is_paused: bool,
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) is_paused: bool,
     /// The reason why the whole mirror is halted, if it is.
-    pub(in crate::mirror) halt: Option<Arc<str>>,
+    pub(crate) halt: Option<Arc<str>>,
 }
 
 /// How far the lane has got since it last connected to the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::mirror) enum Stage {
+pub(crate) enum Stage {
     /// The next fetch only asks whether the source's leader epochs agree with the local log.
     Connecting,
     /// The leader epochs agree, and the last batches are compared next.
@@ -81,10 +81,10 @@ pub(super) struct Observed {
     pub(super) missing: Vec<OffsetRange>,
 }
 
-pub(in crate::mirror) struct State {
+pub(crate) struct State {
     index: PartitionIndex,
-    pub(in crate::mirror) assignment: Assignment,
-    pub(in crate::mirror) progress: Progress,
+    pub(crate) assignment: Assignment,
+    pub(crate) progress: Progress,
     pub(super) stage: Stage,
     pub(super) wait: Option<String>,
     /// The reason why the partition has stopped, until that reason is stored in the metadata.
@@ -163,7 +163,7 @@ impl State {
     }
 
     /// Whether the lane would copy if the mirror were not halted.
-    pub(in crate::mirror) fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         self.assignment.topic.phase == Phase::Following
             && self.own_stop().is_none()
             && !self.assignment.is_paused
@@ -175,7 +175,7 @@ impl State {
     }
 
     /// Whether the source is known to continue the local log.
-    pub(in crate::mirror) fn has_agreed(&self) -> bool {
+    pub(crate) fn has_agreed(&self) -> bool {
         matches!(self.stage, Stage::Fetching | Stage::Watched)
     }
 
@@ -189,7 +189,7 @@ impl State {
 
     /// Called when the source has answered a fetch at the local log end without reporting a
     /// divergence.
-    pub(in crate::mirror) fn epochs_agree(&mut self) {
+    pub(crate) fn epochs_agree(&mut self) {
         if self.stage == Stage::Connecting {
             self.stage = Stage::Comparing;
         }
@@ -218,13 +218,13 @@ impl State {
 
     /// Notes whether the source's leader epoch is older than the local records. Returns whether that has lasted for too long to come
     /// from stale metadata at the source.
-    pub(in crate::mirror) fn stays_older(&mut self, now: MonoMillis, is_older: bool) -> bool {
+    pub(crate) fn stays_older(&mut self, now: MonoMillis, is_older: bool) -> bool {
         self.older_since = is_older.then(|| self.older_since.unwrap_or(now));
         self.older_since
             .is_some_and(|since| now.since(since) >= STALLED_AFTER)
     }
 
-    pub(in crate::mirror) fn awaits_followers(&self, log: &Log) -> bool {
+    pub(crate) fn awaits_followers(&self, log: &Log) -> bool {
         log.high_watermark < log.end && self.unreplicated_bytes >= UNREPLICATED_BYTES_MAX
     }
 

@@ -3,16 +3,16 @@
 
 use std::time::Duration;
 
+use ottla_broker::remote::{Answer, Call, Remote};
+use ottla_config::TopicConfig;
+use ottla_replica::ReplicaKey;
 use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::Lane;
-use crate::broker::remote::{Answer, Call, Remote};
-use crate::clock;
-use crate::config::TopicConfig;
-use crate::mirror::progress::Log;
-use crate::replica::ReplicaKey;
+use crate::progress::Log;
 
 /// The maximum size of a portion. A lane requests an upload after each portion, and copies one more
 /// portion while that upload runs.
@@ -73,7 +73,7 @@ impl Request {
 
 impl Lane {
     /// Asks the controller to move the start of a tiered log. Returns whether the log still starts earlier.
-    pub(in crate::mirror) fn record_start(&self, log: &Log, start: Offset) -> bool {
+    pub(crate) fn record_start(&self, log: &Log, start: Offset) -> bool {
         let is_needed = log.remote_end.is_some() && start > log.start;
         if is_needed {
             let call =
@@ -84,7 +84,7 @@ impl Lane {
     }
 
     /// Asks for an upload if a portion is full, and returns whether the next fetch has to wait for the store.
-    pub(in crate::mirror) fn awaits_store(&self, log: &Log) -> bool {
+    pub(crate) fn awaits_store(&self, log: &Log) -> bool {
         let mut tier = self.tier.borrow_mut();
         let call = |answer| Call::Upload(self.replica.key(), answer);
         if log.remote_end.is_some()

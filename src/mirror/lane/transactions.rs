@@ -10,12 +10,12 @@ use anyhow::{Context as _, Result};
 use ottla_storage::Offset;
 use ottla_storage::batch::BatchHeader;
 use ottla_storage::time::WallMillis;
+use ottla_telemetry::clock;
 
 use super::Lane;
-use crate::clock;
-use crate::mirror::progress::markers::{headers, may_lack_marker};
-use crate::mirror::progress::{COPY_AGAIN, Log};
-use crate::mirror::reread::SourceLog;
+use crate::progress::markers::{headers, may_lack_marker};
+use crate::progress::{COPY_AGAIN, Log};
+use crate::reread::SourceLog;
 
 /// A search usually ends at its first batch, so its reads begin small.
 const READ_BYTES_MIN: i32 = 16 << 10;
@@ -24,7 +24,7 @@ const READ_BYTES_MAX: i32 = 4 << 20;
 impl Lane {
     /// Whether the records of a fetch that was sent at `sent_at` may be appended. If not, the lane
     /// stops or waits.
-    pub(in crate::mirror) async fn admits(
+    pub(crate) async fn admits(
         &self,
         source: &SourceLog<'_>,
         sent_at: WallMillis,

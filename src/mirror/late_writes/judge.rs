@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use ottla_client::mirror::OffsetRange;
+use ottla_metadata::PartitionIndex;
+use ottla_metadata::epochs::MIRROR_LEAD;
 use ottla_storage::Offset;
 
-use crate::metadata::PartitionIndex;
-use crate::metadata::epochs::MIRROR_LEAD;
-use crate::mirror::status::beyond;
+use crate::status::beyond;
 
 /// How the source's topic relates to the promoted topic of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use ottla_storage::{LeaderEpoch, Offset};
 
-use crate::mirror::progress::markers::headers;
+use crate::progress::markers::headers;
 
 /// The part of the source's response that fits into a hole.
 #[derive(Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl Piece {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mirror::last_batch::tests::batch;
+    use crate::last_batch::tests::batch;
 
     #[test]
     fn x4_a_piece_has_only_batches_of_the_same_history() {

@@ -1,6 +1,6 @@
 //! The decisions of a promotion, apart from whether the copy is complete. Pure.
 
-use crate::metadata::mirror::{MirroredTopic, Phase, Promotion};
+use ottla_metadata::mirror::{MirroredTopic, Phase, Promotion};
 
 /// How the source's end offsets have moved while the promotion watched them. The strings list the
 /// partitions that moved last.
@@ -46,7 +46,7 @@ impl Candidate<'_> {
 }
 
 /// A topic with open transactions stays read-only until they are aborted.
-pub(in crate::mirror) fn promote(state: &mut MirroredTopic, promotion: Promotion) {
+pub(crate) fn promote(state: &mut MirroredTopic, promotion: Promotion) {
     state.stops.clear();
     state.phase = if promotion.aborted.is_empty() {
         Phase::Promoted(promotion)
@@ -56,14 +56,11 @@ pub(in crate::mirror) fn promote(state: &mut MirroredTopic, promotion: Promotion
 }
 
 #[cfg(test)]
-pub(in crate::mirror) mod tests {
+pub(crate) mod tests {
     use super::*;
-    use crate::metadata::mirror::OpenTransaction;
+    use ottla_metadata::mirror::OpenTransaction;
 
-    pub(in crate::mirror) fn promotion(
-        end_offsets: &[i64],
-        has_open_transaction: bool,
-    ) -> Promotion {
+    pub(crate) fn promotion(end_offsets: &[i64], has_open_transaction: bool) -> Promotion {
         let open = OpenTransaction {
             partition: 0,
             producer_id: 7,
@@ -81,7 +78,7 @@ pub(in crate::mirror) mod tests {
         }
     }
 
-    pub(in crate::mirror) fn following(mirror: &str, source_id: u8) -> MirroredTopic {
+    pub(crate) fn following(mirror: &str, source_id: u8) -> MirroredTopic {
         MirroredTopic {
             mirror: mirror.to_owned(),
             source_id: [source_id; 16],

@@ -5,25 +5,25 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use ottla_broker::apply::topic_config;
 use ottla_client::{At, Topic};
+use ottla_config::{TopicConfig, topic_keys};
+use ottla_metadata::mirror::{OpenTransaction, Promotion};
+use ottla_metadata::{MetadataImage, PartitionIndex, TopicImage};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
 use ottla_storage::time::WallMillis;
+use ottla_telemetry::clock;
 
 use super::judge::{Facts, Logs, Tail};
-use crate::broker::apply::topic_config;
-use crate::clock;
-use crate::config::{TopicConfig, topic_keys};
-use crate::metadata::mirror::{OpenTransaction, Promotion};
-use crate::metadata::{MetadataImage, PartitionIndex, TopicImage};
-use crate::mirror::fork::{self, Epochs};
-use crate::mirror::local::Local;
-use crate::mirror::origin::has_jumped;
-use crate::mirror::partition::{ADDED_LATER, Offsets, TopicPartition, offset, promoted_end};
-use crate::mirror::settings::{Setting, tombstones_last, value};
-use crate::mirror::source::explained;
-use crate::mirror::starts::retained_below;
-use crate::mirror::sync::Syncer;
+use crate::fork::{self, Epochs};
+use crate::local::Local;
+use crate::origin::has_jumped;
+use crate::partition::{ADDED_LATER, Offsets, TopicPartition, offset, promoted_end};
+use crate::settings::{Setting, tombstones_last, value};
+use crate::source::explained;
+use crate::starts::retained_below;
+use crate::sync::Syncer;
 
 const LEADERS: &str = "cannot read this cluster's partitions, which must all have leaders";
 const BATCHES: &str = "cannot compare the last records that the two clusters share; repair the log or the object store that has \

@@ -4,15 +4,15 @@
 
 use std::time::Duration;
 
+use ottla_metadata::mirror::Phase;
 use ottla_storage::Offset;
 use ottla_storage::time::WallMillis;
 
-use crate::metadata::mirror::Phase;
-use crate::mirror::partition::ADDED_LATER;
+use crate::partition::ADDED_LATER;
 
 /// Why a topic is not cut in place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(in crate::mirror) enum Obstacle {
+pub(crate) enum Obstacle {
     #[error("the source has deleted it since the promotion")]
     Deleted,
     #[error("this cluster has created it anew, and the source has the earlier topic")]

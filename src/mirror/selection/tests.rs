@@ -3,7 +3,7 @@
 use super::*;
 
 /// The options for these flags, each of which is one word such as `--topic=orders`.
-pub(in crate::mirror) fn options(flags: &str) -> MirrorOptions {
+pub(crate) fn options(flags: &str) -> MirrorOptions {
     let values = |flag: &str| {
         let given = flags.split(' ').filter_map(|it| it.strip_prefix(flag));
         given.map(str::to_owned).collect()

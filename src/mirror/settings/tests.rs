@@ -1,9 +1,10 @@
 //! Tests which overrides a copy gets.
 
+use ottla_config::{Sources, StaticConfig};
+use ottla_metadata::mirror::SourceTopic;
+use ottla_metadata::record::{FEATURE, Record};
+
 use super::*;
-use crate::config::{Sources, StaticConfig};
-use crate::metadata::mirror::SourceTopic;
-use crate::metadata::record::{FEATURE, Record};
 
 const STORE: &str = "remote.storage.url=file:///store";
 

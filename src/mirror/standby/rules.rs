@@ -4,19 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::mirror::Inventory;
+use ottla_metadata::acl::{Acl, Permission};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::mirror::{MirrorState, Phase};
+use ottla_metadata::record::Record;
+use ottla_metadata::{MetadataImage, TopicId, is_internal};
 use ottla_platform::collect::CollectTree as _;
+use ottla_wire::Uuid;
 
-use crate::metadata::acl::{Acl, Permission};
-use crate::metadata::feature::Feature;
-use crate::metadata::mirror::{MirrorState, Phase};
-use crate::metadata::record::Record;
-use crate::metadata::{MetadataImage, TopicId, is_internal};
-use crate::mirror::access::Quota;
-use crate::mirror::local::topics_of;
-use crate::wire::Uuid;
+use crate::access::Quota;
+use crate::local::topics_of;
 
 /// Why this cluster cannot become the standby of a source through the mirror `name`.
-pub(in crate::mirror) fn obstacle(
+pub(crate) fn obstacle(
     image: &MetadataImage,
     name: &str,
     source: Option<&Inventory>,
@@ -42,7 +42,7 @@ pub(in crate::mirror) fn obstacle(
     (source.hidden_topics > 0).then(|| hidden(source.hidden_topics))
 }
 
-pub(in crate::mirror) fn hidden(count: usize) -> String {
+pub(crate) fn hidden(count: usize) -> String {
     format!(
         "the source hides {count} of its topics from the mirror's user, so they are not copied: \
          grant that user Read and DescribeConfigs on all topics"
@@ -50,10 +50,7 @@ pub(in crate::mirror) fn hidden(count: usize) -> String {
 }
 
 /// The non-internal topics of this cluster that the mirror does not write.
-pub(in crate::mirror) fn own_topics(
-    image: &MetadataImage,
-    name: &str,
-) -> BTreeMap<String, TopicId> {
+pub(crate) fn own_topics(image: &MetadataImage, name: &str) -> BTreeMap<String, TopicId> {
     let own = image
         .topics()
         .iter()
@@ -64,7 +61,7 @@ pub(in crate::mirror) fn own_topics(
 
 /// The copies whose topics the source has deleted. A standby creates a copy only after it has stored the position of an inventory
 /// with that topic, so an inventory that is at least as new lacks the topic only if it was deleted.
-pub(in crate::mirror) fn deleted_topics(
+pub(crate) fn deleted_topics(
     image: &MetadataImage,
     name: &str,
     source: &Inventory,
@@ -80,7 +77,7 @@ pub(in crate::mirror) fn deleted_topics(
 }
 
 /// The copies whose topics an inventory lacks, for whatever reason.
-pub(in crate::mirror) fn absent_topics(
+pub(crate) fn absent_topics(
     image: &MetadataImage,
     name: &str,
     source: &Inventory,
@@ -98,7 +95,7 @@ pub(in crate::mirror) fn absent_topics(
 
 /// Whether the inventory has this topic. The name must match too, because a topic that was deleted
 /// and restored under another name keeps its id, but counts as a different topic.
-pub(in crate::mirror) fn has_topic(source: &Inventory, id: Uuid, name: &str) -> bool {
+pub(crate) fn has_topic(source: &Inventory, id: Uuid, name: &str) -> bool {
     match source.topics.get(&TopicId::new(id).to_string()) {
         Some(Some(there)) => there == name,
         Some(None) => true,
@@ -109,7 +106,7 @@ pub(in crate::mirror) fn has_topic(source: &Inventory, id: Uuid, name: &str) -> 
 /// Returns the metadata records that give this cluster exactly the source's ACLs. They may span
 /// several entries of the quorum's log, so the records that restrict access come first. The
 /// brokers' own principal keeps its rights, because this cluster's replication needs them.
-pub(in crate::mirror) fn acl_facts(
+pub(crate) fn acl_facts(
     image: &MetadataImage,
     source: &[Acl],
     own_principal: Option<&str>,
@@ -139,7 +136,7 @@ pub(in crate::mirror) fn acl_facts(
 }
 
 /// Returns the metadata records that give this cluster exactly the source's quotas.
-pub(in crate::mirror) fn quota_facts(image: &MetadataImage, source: &[Quota]) -> Vec<Record> {
+pub(crate) fn quota_facts(image: &MetadataImage, source: &[Quota]) -> Vec<Record> {
     let local = image
         .quotas()
         .iter()
@@ -164,7 +161,7 @@ pub(in crate::mirror) fn quota_facts(image: &MetadataImage, source: &[Quota]) ->
 }
 
 /// Whether a metadata record removes or overwrites something that this cluster has.
-pub(in crate::mirror) fn is_removal(image: &MetadataImage, fact: &Record) -> bool {
+pub(crate) fn is_removal(image: &MetadataImage, fact: &Record) -> bool {
     match fact {
         Record::Acl { is_present, .. } => !is_present,
         Record::Quota { entity, key, .. } => image.quotas().find(entity.clone(), *key).is_some(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::metadata::mirror::{MirroredTopic, Phase};
+use ottla_metadata::mirror::{MirroredTopic, Phase};
 
 /// How long a start must be missing before the topic is copied again. A new leader at the source
 /// can expose records that the old leader had deleted, until its next retention check. Kafka checks
@@ -47,7 +47,7 @@ pub(super) fn may_replace(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::mirror::Stop;
+    use ottla_metadata::mirror::Stop;
 
     fn state(phase: Phase) -> MirroredTopic {
         MirroredTopic {

@@ -1,7 +1,8 @@
 //! Tests the rules about users, without running nodes.
 
+use ottla_metadata::MetadataImage;
+
 use super::*;
-use crate::metadata::MetadataImage;
 
 fn credential(user: &str, salt: u8, key: u8) -> Record {
     Record::Credential {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use ottla_client::mirror::PartitionState;
+use ottla_mirror::BrokerReport;
 
 use super::catalog::Metric;
 use super::page::{Labels, Page};
-use crate::mirror::BrokerReport;
 
 /// A promoted partition is an ordinary one, and has no series here.
 const STATES: [PartitionState; 5] = [

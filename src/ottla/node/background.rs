@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_mirror::Mirrors;
 use ottla_runtime::jobs::{Needs, Runner};
 use ottla_storage::fs::Fs;
 
@@ -10,7 +11,6 @@ use crate::broker::{
     Broker, compaction_floor, directory_throttle, kept_topics, repair, scrub, transactions,
     unclean_recovery,
 };
-use crate::mirror::Mirrors;
 use crate::net::peers::PeerPool;
 use crate::tiering;
 
@@ -101,7 +101,7 @@ async fn run_housekeeping_and_on_demand_services(
     tokio::join!(
         broker.clone().watch_problems(),
         broker.clone().attend_share_groups(),
-        broker.attend_registry(crate::mirror::selects),
+        broker.attend_registry(ottla_mirror::selects),
         super::trimming::run(),
         run_mirrors,
         run_tiering

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_mirror::Mirrors;
 use ottla_platform::memory::usable_bytes;
 use ottla_runtime::jobs::{Needs, Runner, until_started};
 use ottla_runtime::task;
@@ -28,7 +29,6 @@ use crate::broker::core::Core;
 use crate::broker::dispatch::Dispatcher;
 use crate::broker::{Broker, apply};
 use crate::config::{LiveConfig, NetworkConfig, NodeConfig};
-use crate::mirror::Mirrors;
 use crate::net::{
     ConnectionCounts, ConnectionLimits, ConnectionQuota, CoreStart, Listener, ListenerConfig,
     Server,

@@ -1,7 +1,8 @@
 //! Tests which quotas follow the source. Each test uses one user's quota, and 0 means no quota.
 
+use ottla_metadata::quota::EntityName;
+
 use super::*;
-use crate::metadata::quota::EntityName;
 
 impl Cluster {
     fn set_quota(&mut self, value: u16) {

@@ -2,13 +2,13 @@
 
 use std::net::IpAddr;
 
+use ottla_config::security::AuthorizerConfig;
+use ottla_security::authorizer::{Authorizer, Caller, Resource};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
 use super::*;
-use crate::config::security::AuthorizerConfig;
-use crate::security::authorizer::{Authorizer, Caller, Resource};
 
 const SEEDS: u64 = 50;
 const TOPICS: [&str; 6] = ["a", "a1", "ab", "ab1", "b", "b1"];

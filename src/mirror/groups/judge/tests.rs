@@ -1,8 +1,9 @@
 //! Tables for the decisions about offsets. The local log of `t-0` has the offsets 2 to 9.
 
+use ottla_coordinator::share::{Progress, Span};
+use ottla_metadata::PartitionIndex;
+
 use super::*;
-use crate::coordinator::share::{Progress, Span};
-use crate::metadata::PartitionIndex;
 
 fn offset(raw: i64) -> Offset {
     Offset::from_wire(raw).unwrap()

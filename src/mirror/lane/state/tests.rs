@@ -1,7 +1,7 @@
 //! Tests the status that a lane reports, and when the lane may copy.
 
 use super::*;
-use crate::mirror::progress::Fork;
+use crate::progress::Fork;
 
 fn assignment() -> Assignment {
     let topic = MirroredTopic {

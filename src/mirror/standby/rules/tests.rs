@@ -1,14 +1,15 @@
 //! Tests what a standby deletes and grants, without running nodes.
 
-use super::*;
-use crate::metadata::acl::{Operation, PatternType, ResourceType};
-use crate::metadata::mirror::{
+use ottla_metadata::acl::{Operation, PatternType, ResourceType};
+use ottla_metadata::mirror::{
     MirrorOptions, MirroredTopic, SourcePosition, SourceSecret, Standing,
 };
-use crate::metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
-use crate::metadata::record::{FEATURE, FEATURE_MAX};
-use crate::mirror::create::new_mirror;
-use crate::mirror::promote::verdicts::tests::{following, promotion};
+use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
+use ottla_metadata::record::{FEATURE, FEATURE_MAX};
+
+use super::*;
+use crate::create::new_mirror;
+use crate::promote::verdicts::tests::{following, promotion};
 
 fn position(version: u64) -> SourcePosition {
     SourcePosition {
