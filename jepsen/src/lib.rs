@@ -2,22 +2,37 @@
 //!
 //! The public items of this crate exist for ottla's own tests and for the `ottla-fault` binary.
 
+pub mod copy;
 mod decisions;
 pub mod fault;
 mod frames;
 pub mod history;
 pub mod launch;
 pub mod load;
+pub mod log;
 pub mod lossy;
 pub mod proxy;
 mod queue;
 pub mod relay;
 pub mod sim;
 mod table;
+pub mod transactions;
 pub mod txn;
-pub mod w1;
-pub mod w3;
-pub mod w4;
 
 pub use ottla::testing::port;
 pub use ottla_sim_disk::{self as disk, rng};
+
+/// The former path of [`crate::log`].
+pub mod w1 {
+    pub use crate::log::*;
+}
+
+/// The former path of [`crate::transactions`].
+pub mod w3 {
+    pub use crate::transactions::*;
+}
+
+/// The former path of [`crate::copy`].
+pub mod w4 {
+    pub use crate::copy::*;
+}

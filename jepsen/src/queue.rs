@@ -1,4 +1,4 @@
-//! The checker of the queue workload. It checks all of [`w1`]'s rules for the log, and the
+//! The checker of the queue workload. It checks all rules of [`log`], and the
 //! guarantees of a share group.
 //!
 //! Pure. A member alternates between a [`Loan`] and the acknowledgements of that loan.
@@ -18,9 +18,9 @@ use std::time::Duration;
 pub(crate) use operation::{Acknowledgement, Lent, Loan, Operation};
 
 use crate::history::{Attempt, History, Key, Moment, Offset, Outcome, Value};
-use crate::w1::facts::Facts;
-use crate::w1::value::records;
-use crate::w1::{self, Anomaly, Class, Evidence, Rules, Verdict};
+use crate::log::facts::Facts;
+use crate::log::value::records;
+use crate::log::{self, Anomaly, Class, Evidence, Rules, Verdict};
 
 /// The lock duration of the group.
 pub(crate) const LOCK: Duration = Duration::from_secs(1);
@@ -247,7 +247,7 @@ fn anomaly(class: Class, key: Key, offset: Offset, deliveries: &[&Delivery<'_>])
 /// Judges a history.
 pub(crate) fn check(history: &History) -> Verdict {
     let ledger = Ledger::of(history);
-    let verdict = w1::check_with(history, Rules::default(), |facts| {
+    let verdict = log::check_with(history, Rules::default(), |facts| {
         let mut found = ledger.conflicts();
         if let Some(dead_letters) = &ledger.dead_letters {
             found.extend(ledger.compare(facts, dead_letters));

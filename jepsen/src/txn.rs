@@ -1,4 +1,5 @@
-//! The clients of the transactional workloads: [`mix`] is judged by [`w3`](crate::w3), [`copy`] by [`w4`](crate::w4).
+//! The clients of the transactional workloads: [`mix`] is judged by [`crate::transactions`],
+//! and [`copy`] by [`crate::copy`].
 //!
 //! - They use the crate `kafka-protocol`, with the request versions that each transaction version
 //!   needs. They know the cluster only through a [`Run`], so they work with any Kafka broker.

@@ -14,9 +14,9 @@ use ottla::node::Disks;
 use ottla_jepsen::fault::{self, Fault, NetworkKind, Workload};
 use ottla_jepsen::history::History;
 use ottla_jepsen::load;
+use ottla_jepsen::log::Word;
 use ottla_jepsen::lossy::LossyDisk;
 use ottla_jepsen::sim;
-use ottla_jepsen::w1::Word;
 
 /// Nothing is wrong.
 const VALID: u8 = 0;
@@ -107,8 +107,8 @@ struct RunArguments {
     /// What is done: a name of `ottla-fault list`, or random
     #[arg(default_value = fault::scenario::RANDOM)]
     scenario: String,
-    /// What clients do: w1 (sends and polls), w3 (transactions), w4 (an exactly-once copy through three groups), queue (a share group)
-    #[arg(long, default_value = "w1")]
+    /// What clients do: log (sends and polls), transactions, copy (an exactly-once copy through three groups), queue (a share group)
+    #[arg(long, default_value = "log")]
     workload: Workload,
     /// How many nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
@@ -134,7 +134,7 @@ struct RunArguments {
     /// Further replicated partitions that are mostly idle: a few of them get a record now and then
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=100_000))]
     idle_partitions: u32,
-    /// Client threads [default: 100 for w1, 20 for w3, 10 for w4, 40 for queue]
+    /// Client threads [default: 100 for log, 20 for transactions, 10 for copy, 40 for queue]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     workers: Option<u64>,
     /// How links are cut: namespaces (root), proxies, or plain for no cuts [default: what is needed and allowed]

@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::w1::{Verdict, Word};
+use super::workload::Workload;
+use crate::log::{Verdict, Word};
 
 /// The outcome of a run.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// The overall result.
     pub result: Result,
-    /// The workload's name.
+    /// The workload's stored name: `w1` (log), `w3` (transactions), `w4` (copy) or `queue`.
     pub workload: String,
     /// A scenario's name, or `random`.
     pub scenario: String,
@@ -99,10 +100,14 @@ impl fmt::Display for Report {
         let worked = Duration::from_millis(self.worked_ms);
         let rate = u128::try_from(self.verdict.counts.operations).unwrap_or_default() * 1000
             / worked.as_millis().max(1);
+        let workload = self
+            .workload
+            .parse::<Workload>()
+            .map_or_else(|_| self.workload.clone(), |known| known.to_string());
         writeln!(
             f,
-            "\n{} under {}, seed {}: {worked:.1?}, {} nodes, {rate} operations a second ({} asked for)",
-            self.workload, self.scenario, self.seed, self.nodes, self.rate
+            "\n{workload} under {}, seed {}: {worked:.1?}, {} nodes, {rate} operations a second ({} asked for)",
+            self.scenario, self.seed, self.nodes, self.rate
         )?;
         let disks = match (self.has_lossy_disks, self.flushes_on_ack) {
             (false, _) => "ordinary disks",

@@ -38,7 +38,7 @@ use super::workload::{Client, Workload, finish_queue, finish_transactions};
 use crate::history::{self, Attempt, History, MicroOp};
 use crate::rng::Rng;
 use crate::txn::Thread;
-use crate::{queue, w3};
+use crate::{queue, transactions};
 
 /// The timeouts for the cluster to start serving, to recover after a fault (which normally takes
 /// two seconds), and to be read. A shorter one applies if something is already known to be wrong.
@@ -319,7 +319,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     let view = shared.view.borrow();
     met.extend(shared.met.borrow().iter());
     met.extend(cluster.borrow().network().met());
-    met.extend(w3::events(&history));
+    met.extend(transactions::events(&history));
     met.extend(queue::events(&history));
     met.insert(met::LEADER_CHANGE, view.leader_changes);
     met.insert(met::UNCLEAR_AND_WRITTEN, count_unclear_writes(&history));
@@ -334,7 +334,7 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     problems.extend(findings.problems);
     let report = Report {
         result: Outcome::of(&verdict, &problems, &not_covered),
-        workload: options.workload.to_string(),
+        workload: options.workload.stored_name().to_owned(),
         scenario: options.scenario.clone(),
         seed: options.seed,
         build,

@@ -122,7 +122,7 @@ fn check_workload(options: &Options) -> Result<()> {
     let workload = options.workload;
     ensure!(
         workload == Workload::W1 || options.older.is_none(),
-        "--older does not go with {workload}: older releases have no transactions or share groups"
+        "--older does not go with the {workload} workload: older releases have no transactions or share groups"
     );
     let (workers_min, partitions_min) = match workload {
         Workload::W1 => (1, 1),
@@ -134,11 +134,11 @@ fn check_workload(options: &Options) -> Result<()> {
     };
     ensure!(
         options.workers >= u64::try_from(workers_min)?,
-        "{workload} needs {workers_min} workers"
+        "the {workload} workload needs {workers_min} workers"
     );
     ensure!(
         options.partitions >= u32::try_from(partitions_min)?,
-        "{workload} needs {partitions_min} partitions"
+        "the {workload} workload needs {partitions_min} partitions"
     );
     Ok(())
 }

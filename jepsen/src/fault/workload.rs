@@ -15,21 +15,21 @@ use super::run::READER_COUNT;
 use super::shared::{Shared, TOPIC};
 use super::worker::Worker;
 use crate::history::{Action, History, Index, Key, Kind, Note, Offset, Value, Verb};
+use crate::log::{self, Rules, Verdict};
 use crate::rng::Rng;
 use crate::txn::{Run, Thread, copy, mix};
-use crate::w1::{self, Rules, Verdict};
-use crate::{queue, txn, w3, w4};
+use crate::{queue, transactions, txn};
 
 /// What clients do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Workload {
-    /// Sends and polls.
+    /// `log`: sends and polls.
     W1,
-    /// Transactions that commit, abort, are fenced and time out.
+    /// `transactions`: transactions that commit, abort, are fenced and time out.
     W3,
-    /// An exactly-once copy through three groups.
+    /// `copy`: an exactly-once copy through three groups.
     W4,
-    /// Sends and polls, while a share group works on the records.
+    /// `queue`: sends and polls, while a share group works on the records.
     Queue,
 }
 
@@ -39,14 +39,14 @@ impl Workload {
     /// Infers which workload produced a history.
     pub fn of(history: &History) -> Self {
         let mut attempts = history.attempts().iter();
-        if w4::Levels::of(history).is_some() {
+        if crate::copy::Levels::of(history).is_some() {
             Self::W4
         } else if attempts
             .clone()
             .any(|attempt| queue::Operation::of(&attempt.action).is_some())
         {
             Self::Queue
-        } else if attempts.any(|attempt| w3::Account::of(attempt).is_some()) {
+        } else if attempts.any(|attempt| transactions::Account::of(attempt).is_some()) {
             Self::W3
         } else {
             Self::W1
@@ -56,10 +56,20 @@ impl Workload {
     /// Judges a history.
     pub fn check(self, history: &History) -> Verdict {
         match self {
-            Self::W1 => w1::check(history, Rules::default()),
-            Self::W3 => w3::check(history),
-            Self::W4 => w4::check(history),
+            Self::W1 => log::check(history, Rules::default()),
+            Self::W3 => transactions::check(history),
+            Self::W4 => crate::copy::check(history),
             Self::Queue => queue::check(history),
+        }
+    }
+
+    /// The name that a report stores. The command line accepts it as an alias.
+    pub(super) fn stored_name(self) -> &'static str {
+        match self {
+            Self::W1 => "w1",
+            Self::W3 => "w3",
+            Self::W4 => "w4",
+            Self::Queue => "queue",
         }
     }
 
@@ -80,9 +90,9 @@ impl Workload {
 impl fmt::Display for Workload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::W1 => "w1",
-            Self::W3 => "w3",
-            Self::W4 => "w4",
+            Self::W1 => "log",
+            Self::W3 => "transactions",
+            Self::W4 => "copy",
             Self::Queue => "queue",
         })
     }
@@ -92,8 +102,10 @@ impl FromStr for Workload {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        let found = Self::ALL.into_iter().find(|one| one.to_string() == name);
-        found.ok_or_else(|| format!("{name:?} is no workload: w1, w3, w4, queue"))
+        let found = Self::ALL
+            .into_iter()
+            .find(|one| one.to_string() == name || one.stored_name() == name);
+        found.ok_or_else(|| format!("{name:?} is no workload: log, transactions, copy, queue"))
     }
 }
 
@@ -225,5 +237,26 @@ impl Run for Shared {
 
     fn problem(&self, problem: String) {
         Self::problem(self, problem);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_workload_is_chosen_by_its_name_or_its_stored_name() {
+        for (workload, name, stored_name) in [
+            (Workload::W1, "log", "w1"),
+            (Workload::W3, "transactions", "w3"),
+            (Workload::W4, "copy", "w4"),
+            (Workload::Queue, "queue", "queue"),
+        ] {
+            assert_eq!(workload.to_string(), name);
+            assert_eq!(workload.stored_name(), stored_name);
+            assert_eq!(name.parse::<Workload>(), Ok(workload));
+            assert_eq!(stored_name.parse::<Workload>(), Ok(workload));
+        }
+        assert!("w2".parse::<Workload>().is_err());
     }
 }

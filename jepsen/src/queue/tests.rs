@@ -4,7 +4,7 @@ use Acknowledgement::{Accept, Reject, Release, Renew};
 
 use super::*;
 use crate::history::{self, Action, HistoryBuilder, Index, Kind, MicroOp, Process, Record, Verb};
-use crate::w1::Word;
+use crate::log::Word;
 
 const KEY: Key = Key(0);
 const RECORD: Record = Record {

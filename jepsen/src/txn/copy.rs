@@ -1,4 +1,4 @@
-//! The clients of w4: one transactional producer writes the source, and three groups copy it on, level by level.
+//! The clients of the copy workload: one transactional producer writes the source, and three groups copy it on, level by level.
 //!
 //! - A member copies its polled records and commits its offsets in one transaction. It resumes from
 //!   the group's committed offsets after a transaction that may not have committed, and whenever
@@ -16,10 +16,10 @@ use super::member::{Assignor, Member, SESSION};
 use super::process::{Positions, Process};
 use super::producer::{Plan, Producer};
 use super::{Run, Thread};
+use crate::copy::{Levels, copy_of};
 use crate::history::{Action, Key, Kind, MicroOp, Offset, Value, Verb};
 use crate::rng::Rng;
-use crate::w3::Consumed;
-use crate::w4::{Levels, copy_of};
+use crate::transactions::Consumed;
 
 /// The assignor of each group, in the order of the levels.
 const ASSIGNORS: [Assignor; 3] = [Assignor::Range, Assignor::Uniform, Assignor::RoundRobin];

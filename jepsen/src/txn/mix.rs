@@ -1,4 +1,4 @@
-//! The clients of w3. They run transactions of a few sends and polls, single polls, and queries of
+//! The clients of the transactions workload. They run transactions of a few sends and polls, single polls, and queries of
 //! the last stable offset.
 
 use std::rc::Rc;

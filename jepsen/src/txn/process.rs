@@ -18,7 +18,7 @@ use super::client::{
 };
 use super::{Run, Thread, records};
 use crate::history::{Action, Key, Kind, MicroOp, Note, Offset, Record, Verb};
-use crate::w3::Look;
+use crate::transactions::Look;
 
 /// How long a node may hold a fetch, and the bytes of one partition in its answer.
 const FETCH_HELD: Duration = Duration::from_millis(10);

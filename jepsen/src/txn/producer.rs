@@ -30,7 +30,7 @@ use super::{Run, Thread};
 use crate::frames::text;
 use crate::history::{Key, Kind, Note, Offset, Value};
 use crate::rng::Rng;
-use crate::w3::{Account, Consumed, Disturbance, End, TransactionVersion};
+use crate::transactions::{Account, Consumed, Disturbance, End, TransactionVersion};
 
 /// Most transactions have `TIMEOUT`, which outlasts a failover. Those that are meant to time out
 /// have `SHORT_TIMEOUT`, and an oversleeping producer sleeps for `OVERSLEEP`.

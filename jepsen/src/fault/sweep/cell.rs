@@ -29,8 +29,8 @@ use crate::fault::topic::TopicShape;
 use crate::fault::worker::Worker;
 use crate::fault::workload::Workload;
 use crate::history::{Datum, History, Key};
+use crate::log::Word;
 use crate::rng::Rng;
-use crate::w1::Word;
 
 /// The longest time for which a partition may acknowledge nothing.
 const STALL_MAX: Duration = Duration::from_secs(15);

@@ -1,4 +1,4 @@
-//! The checker of the copy workload (w4). It checks all of [`w3`]'s rules for transactions, and
+//! The checker of the copy workload. It checks all rules of [`transactions`], and
 //! that each level copies exactly once.
 //!
 //! Pure. The history names the keys of the source and of each level ([`Levels`]). Every send has a
@@ -15,10 +15,10 @@ mod tests;
 use std::collections::{BTreeMap, HashMap};
 
 use crate::history::{Action, Datum, History, Key, LEVELS, Name, Offset, Value};
-use crate::w1::facts::{Facts, ValueFacts};
-use crate::w1::value::records;
-use crate::w1::{self, Anomaly, Class, Evidence, Rules, Verdict};
-use crate::w3::{self, Account};
+use crate::log::facts::{Facts, ValueFacts};
+use crate::log::value::records;
+use crate::log::{self, Anomaly, Class, Evidence, Rules, Verdict};
+use crate::transactions::{self, Account};
 
 /// The source's values are below this limit. A copy's value modulo this limit is its origin.
 const ORIGIN_END: i64 = 100_000_000;
@@ -71,8 +71,8 @@ pub fn check(history: &History) -> Verdict {
     let levels = Levels::of(history)
         .map(|levels| levels.0)
         .unwrap_or_default();
-    let verdict = w1::check_with(history, Rules::default(), |facts| {
-        let mut found = w3::find(facts, history);
+    let verdict = log::check_with(history, Rules::default(), |facts| {
+        let mut found = transactions::find(facts, history);
         found.extend(consumed_twice(facts));
         if !history.is_cut_off() {
             for (input, output) in levels.iter().zip(levels.iter().skip(1)) {
@@ -81,11 +81,16 @@ pub fn check(history: &History) -> Verdict {
         }
         found
     });
-    let mut wanted = [w3::COMMITS, w3::ABORTS, w3::FENCINGS].concat();
-    wanted.push(w3::STALE_MEMBERS);
+    let mut wanted = [
+        transactions::COMMITS,
+        transactions::ABORTS,
+        transactions::FENCINGS,
+    ]
+    .concat();
+    wanted.push(transactions::STALE_MEMBERS);
     verdict
         .lacking((levels.len() < 2).then_some("levels"))
-        .lacking(w3::first_missing(history, &wanted))
+        .lacking(transactions::first_missing(history, &wanted))
 }
 
 /// The values that were read from these keys, key by key in the order of the logs.

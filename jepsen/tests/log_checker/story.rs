@@ -6,7 +6,7 @@
 
 use ottla_jepsen::history::{Action, Index, Key, Kind, MicroOp, Offset, Operation, Process};
 use ottla_jepsen::history::{Record, Value};
-use ottla_jepsen::w1::Anomaly;
+use ottla_jepsen::log::Anomaly;
 
 use crate::clean;
 

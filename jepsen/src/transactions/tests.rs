@@ -5,7 +5,7 @@ use crate::history::{
     Action, Format, HistoryBuilder, Index, Key, Kind, MicroOp, Note, Offset, Operation, Process,
     Reader, Record, Value, Verb, Writer,
 };
-use crate::w1::{Doubt, Word};
+use crate::log::{Doubt, Word};
 
 /// Key, offset and value.
 pub(crate) type Entry = (u64, u64, i64);

@@ -1,4 +1,4 @@
-//! The checker of the log workload (w1): from a history to a verdict.
+//! The checker of the log workload: from a history to a verdict.
 //!
 //! Pure: the same history gives the same [`Verdict`]. The names of the anomalies and the rules of
 //! evidence are those of Jepsen's Kafka workload, so that both checkers can be compared on one

@@ -1,7 +1,7 @@
 //! Values that are lost, duplicated, never sent or read too early.
 
 use ottla_jepsen::history::Kind;
-use ottla_jepsen::w1::{Class, Dependency};
+use ottla_jepsen::log::{Class, Dependency};
 
 use super::Mutation;
 use crate::clean::READER;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_jepsen::history::{Action, Key, Kind, MicroOp, Process, Record, Value};
-use ottla_jepsen::w1::{Anomaly, Class, Counts, Dependency, Evidence, Sighting, Step};
-use ottla_jepsen::w1::{Verdict, Word};
+use ottla_jepsen::log::{Anomaly, Class, Counts, Dependency, Evidence, Sighting, Step};
+use ottla_jepsen::log::{Verdict, Word};
 
 use super::{Story, index, micro_ops, position, record, records_of};
 

@@ -2,7 +2,7 @@
 //! them are allowed.
 
 use ottla_jepsen::history::{Action, Index, Key, Kind, MicroOp, Operation, Process, Verb};
-use ottla_jepsen::w1::{Class, Dependency};
+use ottla_jepsen::log::{Class, Dependency};
 
 use super::Mutation;
 use crate::story::{Story, record};

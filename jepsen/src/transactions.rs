@@ -1,4 +1,4 @@
-//! The checker of the transactional workload (w3). It checks all of [`w1`]'s rules, and the
+//! The checker of the transactions workload. It checks all rules of [`log`], and the
 //! guarantees of transactions.
 //!
 //! Pure. An operation with the verb `txn` is one transaction, and every poll is `read_committed`.
@@ -20,9 +20,9 @@ pub use account::{Account, Consumed, Disturbance, End, TransactionVersion};
 pub use stable::Look;
 
 use crate::history::{Attempt, History, Outcome};
-use crate::w1::facts::{Facts, ValueFacts};
-use crate::w1::value::records;
-use crate::w1::{self, Anomaly, Class, Rules, Verdict, cycle};
+use crate::log::facts::{Facts, ValueFacts};
+use crate::log::value::records;
+use crate::log::{self, Anomaly, Class, Rules, Verdict, cycle};
 
 /// Names of events in reports, by transaction version.
 pub(crate) const COMMITS: [&str; 2] = ["commits in version 1", "commits in version 2"];
@@ -36,7 +36,7 @@ const UNCLEAR: &str = "unclear commits";
 
 /// Judges a history.
 pub fn check(history: &History) -> Verdict {
-    let verdict = w1::check_with(history, Rules::default(), |facts| find(facts, history));
+    let verdict = log::check_with(history, Rules::default(), |facts| find(facts, history));
     let wanted = [COMMITS, ABORTS, FENCINGS, TIMEOUTS];
     verdict.lacking(first_missing(history, wanted.as_flattened()))
 }

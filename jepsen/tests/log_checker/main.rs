@@ -3,7 +3,7 @@
 //!
 //! `corpus/NAME.edn` is a history, and `corpus/NAME.json` is its expected verdict. This test
 //! program generates both, without using the checker.
-//! `OTTLA_REGENERATE=1 cargo test -p ottla-jepsen --test w1` writes them anew.
+//! `OTTLA_REGENERATE=1 cargo test -p ottla-jepsen --test log_checker` writes them anew.
 
 #![allow(
     clippy::unwrap_used,
@@ -17,7 +17,7 @@ use std::sync::Once;
 use std::{env, fs};
 
 use ottla_jepsen::history::{Format, HistoryBuilder, Key, Kind, Note, Operation, Reader, Writer};
-use ottla_jepsen::w1::{self, Class, Rules, Verdict, Word};
+use ottla_jepsen::log::{self, Class, Rules, Verdict, Word};
 
 mod clean;
 mod mutations;
@@ -27,7 +27,7 @@ use mutations::Mutation;
 use story::Story;
 
 fn corpus() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/w1/corpus")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/log_checker/corpus")
 }
 
 /// Each history with its name.
@@ -88,7 +88,7 @@ fn committed_corpus_is_what_the_program_makes() {
         let committed = fs::read_to_string(corpus().join(name)).unwrap_or_default();
         assert!(
             committed == *expected,
-            "{name} differs; run OTTLA_REGENERATE=1 cargo test -p ottla-jepsen --test w1"
+            "{name} differs; run OTTLA_REGENERATE=1 cargo test -p ottla-jepsen --test log_checker"
         );
     }
     let entries = fs::read_dir(corpus()).unwrap();
@@ -103,7 +103,7 @@ fn the_checker_finds_exactly_what_breaks() {
     let mut wrong = Vec::new();
     for (name, story) in stories() {
         let path = corpus().join(name);
-        let verdict = w1::check_file(&path.with_extension("edn"), Rules::default()).unwrap();
+        let verdict = log::check_file(&path.with_extension("edn"), Rules::default()).unwrap();
         let expected = fs::read_to_string(path.with_extension("json")).unwrap();
         if json(&verdict) != expected {
             let due = story.verdict();
@@ -174,7 +174,7 @@ fn the_checker_does_not_accuse_the_innocent() {
         for operation in story.operations {
             history.push(operation).unwrap();
         }
-        let verdict = w1::check(&history.finish(), Rules::default());
+        let verdict = log::check(&history.finish(), Rules::default());
         assert!(verdict.anomalies.is_empty(), "{name}: {verdict}");
         assert_eq!(verdict.verdict, Word::Valid, "{name}");
     }

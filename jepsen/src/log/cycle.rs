@@ -8,7 +8,7 @@ use super::anomaly::{Anomaly, Class, Dependency, Evidence, Step};
 use super::facts::Facts;
 use super::graph::{Graph, Node, position};
 use super::scc::{self, View};
-use crate::w1::anomaly::Dependency::{Process, Realtime, Wr, Ww};
+use crate::log::anomaly::Dependency::{Process, Realtime, Wr, Ww};
 
 /// The classes from the weakest: a cycle of fewer kinds of dependency breaks a weaker promise.
 const CLASSES: [(Class, &[Dependency]); 6] = [

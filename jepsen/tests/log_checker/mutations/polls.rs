@@ -1,7 +1,7 @@
 //! Polls that skip records or go backwards.
 
 use ottla_jepsen::history::{Action, Key, Note, Process};
-use ottla_jepsen::w1::Class;
+use ottla_jepsen::log::Class;
 
 use super::Mutation;
 use crate::clean::READER;

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use super::*;
-use crate::w1::{Doubt, Word};
-use crate::w3::tests::{Ending, Entry, Story, endings, wrong};
-use crate::w3::{Consumed, End, TransactionVersion};
+use crate::log::{Doubt, Word};
+use crate::transactions::tests::{Ending, Entry, Story, endings, wrong};
+use crate::transactions::{Consumed, End, TransactionVersion};
 
 const STALE: Ending = (TransactionVersion::Two, End::StaleMember, None);
 const NOTHING: [&str; 0] = [];
@@ -114,10 +114,10 @@ fn what_transactions_promise_is_judged_here_too() {
 fn a_history_without_a_commit_an_abort_a_fencing_or_a_stale_member_proves_nothing() {
     let all = [endings(), vec![STALE]].concat();
     let events = [
-        (0, w3::COMMITS[0]),
-        (5, w3::ABORTS[1]),
-        (2, w3::FENCINGS[0]),
-        (8, w3::STALE_MEMBERS),
+        (0, transactions::COMMITS[0]),
+        (5, transactions::ABORTS[1]),
+        (2, transactions::FENCINGS[0]),
+        (8, transactions::STALE_MEMBERS),
     ];
     for (left_out, event) in events {
         let mut endings = all.clone();

@@ -1,7 +1,7 @@
 //! Sends whose offsets go backwards, or are not consecutive.
 
 use ottla_jepsen::history::{Action, Kind};
-use ottla_jepsen::w1::{Class, Dependency};
+use ottla_jepsen::log::{Class, Dependency};
 
 use super::Mutation;
 use crate::story::Story;

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::account::Account;
 use crate::history::{Action, Attempt, Datum, Index, Key, Name, OFFSETS, Offset, Outcome};
-use crate::w1::facts::Facts;
-use crate::w1::{Anomaly, Class, Evidence};
+use crate::log::facts::Facts;
+use crate::log::{Anomaly, Class, Evidence};
 
 /// The high watermark and the last stable offset that a key's leader reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
