@@ -11,7 +11,6 @@ pub mod monitor;
 pub mod node;
 mod offline;
 pub mod testing;
-mod tiering;
 
 pub use ottla_balance as balance;
 pub use ottla_config::{self as config, pattern};

@@ -399,7 +399,7 @@ impl Node {
                 .collect(),
         );
         let is_replaced = || identity::has_replaced_disk(&config, &directories, &security, &ending);
-        if let Err(error) = crate::tiering::check_new_url(&config, &*disks.storage, is_replaced) {
+        if let Err(error) = ottla_tiering::check_new_url(&config, &*disks.storage, is_replaced) {
             return Err(directories.abort_start(remote_store_error(&config, &error)));
         }
         monitor.opened(
@@ -500,7 +500,7 @@ impl Node {
                 monitor.mirror_reports(),
                 quorum.cluster_incarnation(),
             ),
-            crate::tiering::Service::new(&broker, &monitor),
+            ottla_tiering::Service::new(&broker, monitor.roster(), monitor.remote_status()),
         );
         let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage, services);
         let data_plane = match data_plane {

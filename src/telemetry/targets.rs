@@ -35,6 +35,7 @@ pub(super) const CRATES: &[&str] = &[
     "schema",
     "security",
     "telemetry",
+    "tiering",
     "wire",
 ];
 

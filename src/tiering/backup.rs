@@ -19,11 +19,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::remote::BackupInfo;
+use ottla_config::agreement;
+use ottla_metadata::feature::Feature;
+use ottla_metadata::remote::RemoteChange;
+use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId, schemas};
 use ottla_remote::backup::Backup;
 use ottla_remote::name::{Directory, Kind};
 use ottla_remote::{Error, Result};
+use ottla_replica::ReplicaKey;
 use ottla_storage::LeaderEpoch;
 use ottla_storage::time::WallMillis;
+use ottla_telemetry::clock;
+use ottla_telemetry::listing::sentences;
 use tokio::time::sleep;
 
 use super::cut::{Outcome, Step};
@@ -32,13 +39,6 @@ use super::judge::basis::{Anew, LastPartial};
 use super::partition::offset;
 use super::steps::{self, parsed};
 use super::{Agent, aside, local, status};
-use crate::clock;
-use crate::config::agreement;
-use crate::metadata::feature::Feature;
-use crate::metadata::remote::RemoteChange;
-use crate::metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId, schemas};
-use crate::replica::ReplicaKey;
-use crate::telemetry::listing::sentences;
 
 /// The pauses between attempts, in milliseconds. A failover or a new topic spoils an attempt, and the next one reuses its uploads.
 const PAUSES: [u64; 3] = [200, 1000, 3000];

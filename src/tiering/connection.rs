@@ -7,21 +7,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::NodeConfig;
+use ottla_controller::command::RemoteError;
+use ottla_metadata::MetadataImage;
+use ottla_metadata::feature::Feature;
+use ottla_metadata::remote::RemoteChange;
 use ottla_remote::{Bucket, Cloud, Error, Limits, Result, Store};
 use ottla_storage::fs::{self, Fs};
+use ottla_telemetry::clock;
 
 use super::judge::store::{Step, next_step};
 use super::problems::Subject;
 use super::{Agent, has_store, local, prefix};
-use crate::clock;
-use crate::config::NodeConfig;
-use crate::controller::command::RemoteError;
-use crate::metadata::MetadataImage;
-use crate::metadata::feature::Feature;
-use crate::metadata::remote::RemoteChange;
 
 /// The file in each data directory that records which store has passed the startup check.
-pub(crate) const CHECKED: &str = "remote-store";
+pub const CHECKED: &str = "remote-store";
 
 const FIRST_CHECK_WITHIN: Duration = Duration::from_mins(1);
 const CHECK_EVERY: Duration = Duration::from_secs(15);
@@ -39,12 +39,15 @@ pub(super) struct Connection {
     pub(super) fingerprint: tokio::sync::OnceCell<Option<[u8; 32]>>,
 }
 
-/// Fails if this node has never used the configured store, and cannot write, read and list it. A store that has worked before
+/// Checks the configured store, if this node has never used it. A store that has worked before
 /// must not keep a node from starting, so [`keep`] checks that one later.
 ///
 /// A replaced disk has no record of the store either. The node then starts despite a failing store,
 /// because the repair of its replicas must not wait for the store.
-pub(crate) fn check_new_url(
+///
+/// # Errors
+/// The store is new to this node, which cannot write, read and list it.
+pub fn check_new_url(
     config: &NodeConfig,
     disk: &dyn Fs,
     has_replaced_disk: impl FnOnce() -> bool,

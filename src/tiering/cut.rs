@@ -9,27 +9,27 @@ use std::time::Duration;
 
 use futures_util::future::{AbortHandle, LocalBoxFuture, abortable, join_all};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use ottla_broker::apply::partition_config;
+use ottla_broker::transactions::HeldMarkers;
+use ottla_metadata::mirror::NO_MIRROR;
+use ottla_metadata::remote::{BackupRef, RemoteLog};
+use ottla_metadata::{MetadataImage, TRANSACTION_TOPIC, TopicId, is_internal, schemas};
 use ottla_remote::backup::{Backup, LogBackup};
 use ottla_remote::copy::{Progress, Wanted};
 use ottla_remote::name::{Directory, Name};
 use ottla_remote::{Error, Result};
+use ottla_replica::ReplicaKey;
+use ottla_replica::view::Led;
 use ottla_runtime::task;
 use ottla_storage::fs::File;
 use ottla_storage::time::{MonoMillis, WallMillis};
+use ottla_telemetry::clock;
 use serde::{Deserialize, Serialize};
 
 use super::judge::basis::{Anew, is_same_history};
 use super::judge::cut::Log;
 use super::partition::{CHUNK_BYTES, Partition, offset};
 use super::{Agent, local, rounds};
-use crate::broker::apply::partition_config;
-use crate::broker::transactions::HeldMarkers;
-use crate::clock;
-use crate::metadata::mirror::NO_MIRROR;
-use crate::metadata::remote::{BackupRef, RemoteLog};
-use crate::metadata::{MetadataImage, TRANSACTION_TOPIC, TopicId, is_internal, schemas};
-use crate::replica::ReplicaKey;
-use crate::replica::view::Led;
 
 /// An attempt is dropped if the broker that directs it has been silent for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);

@@ -10,22 +10,22 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::Broker;
+use ottla_broker::remote::cache::{Need, Place, Stored};
 use ottla_platform::sync::Mutex;
 use ottla_remote::manifest::Span;
 use ottla_remote::name::{Directory, Kind};
 use ottla_remote::{Error, Result};
+use ottla_replica::ReplicaKey;
 use ottla_runtime::task;
 use ottla_storage::fs::{File, Fs, OpenMode, StdFs, read_exact_at, write_all_at};
 use ottla_storage::{LogView, Offset};
+use ottla_telemetry::clock;
 use tokio::time::{sleep, timeout};
 
 use super::partition::{CHUNK_BYTES, offset};
 use super::problems::Subject;
 use super::{Agent, aside, local, transfers};
-use crate::broker::Broker;
-use crate::broker::remote::cache::{Need, Place, Stored};
-use crate::clock;
-use crate::replica::ReplicaKey;
 
 /// The temporary name of each new cache file. The file is unlinked at once, so it needs no cleanup
 /// after a crash.

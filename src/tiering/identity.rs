@@ -4,6 +4,9 @@
 
 use std::cell::{Cell, RefCell};
 
+use ottla_metadata::feature::Feature;
+use ottla_metadata::remote::RemoteChange;
+use ottla_metadata::{BrokerEpoch, BrokerId};
 use ottla_remote::name::{Directory, Kind};
 use ottla_remote::{Error, Result, stamp};
 use tokio::sync::Mutex;
@@ -13,9 +16,6 @@ use super::judge::store::{Doubt, Proof};
 use super::problems::Subject;
 use super::steps::{Step, parsed};
 use super::{Agent, local};
-use crate::metadata::feature::Feature;
-use crate::metadata::remote::RemoteChange;
-use crate::metadata::{BrokerEpoch, BrokerId};
 
 #[derive(Default)]
 pub(super) struct Identity {

@@ -7,10 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use ottla_broker::apply::partition_config;
+use ottla_metadata::remote::RemoteLog;
 use ottla_remote::backup::LogBackup;
 use ottla_remote::manifest::Span;
 use ottla_remote::name::Directory;
 use ottla_remote::{Bucket, Result, catalog};
+use ottla_replica::ReplicaKey;
+use ottla_replica::repair::Lent;
+use ottla_replica::view::View;
 use ottla_storage::batch::{BatchView, Batches};
 use ottla_storage::{Excerpt, LogView, Offset};
 
@@ -18,11 +23,6 @@ use super::judge::losses::{Cleaning, may_lend};
 use super::losses::read_chunk;
 use super::partition::offset;
 use super::{Agent, aside, local};
-use crate::broker::apply::partition_config;
-use crate::metadata::remote::RemoteLog;
-use crate::replica::ReplicaKey;
-use crate::replica::repair::Lent;
-use crate::replica::view::View;
 
 /// The ranges of offsets that no backup has, as a map from partition and start to end. They are
 /// cached, because a later backup cannot have them either.

@@ -5,6 +5,8 @@
 //! - Each broker uploads the partitions that it leads (`rounds`), and downloads the chunks that its
 //!   readers need (`downloads`). One broker also directs backups and sweeps (`scheduler`).
 //! - `judge` makes the decisions, and does no I/O.
+//!
+//! The public items of this crate exist for ottla's own parts and tests.
 
 mod agreement;
 mod backup;
@@ -32,37 +34,37 @@ mod verification;
 
 use std::cell::RefCell;
 use std::io;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use ottla_broker::Broker;
+use ottla_broker::remote::{Answer, Call};
 use ottla_client::RETRY_BACKOFF;
 use ottla_client::remote::RemoteStatus;
+use ottla_metadata::remote::{LogChange, RemoteChange};
+use ottla_metadata::{ImageVersion, MetadataImage};
 use ottla_quorum::relay;
-use ottla_quorum::{Carriers, carriers_with_roster};
+use ottla_quorum::{AddressRoster, Carriers, carriers_with_roster};
 use ottla_remote::{Error, Quorum, Result, Traffic, async_trait};
 use ottla_runtime::task;
+use ottla_telemetry::problems::Reporter;
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::update_remote::UpdateRemoteRequest;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::connection::{CHECKED, check_new_url};
-use crate::broker::Broker;
-use crate::broker::remote::{Answer, Call};
-use crate::metadata::remote::{LogChange, RemoteChange};
-use crate::metadata::{ImageVersion, MetadataImage};
-use crate::monitor::Monitor;
-use crate::telemetry::problems::Reporter;
-use crate::wire::error_code::ErrorCode;
-use crate::wire::messages::update_remote::UpdateRemoteRequest;
+pub use self::connection::{CHECKED, check_new_url};
 
 const CALLS_MAX: usize = 256;
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 const CONTROLLER_WITHIN: Duration = Duration::from_secs(15);
 
 /// The service before its thread has started.
-pub(crate) struct Service {
+pub struct Service {
     broker: Arc<Broker>,
     carriers: Carriers,
     status: Arc<ArcSwapOption<RemoteStatus>>,
@@ -93,24 +95,29 @@ struct Agent {
 }
 
 impl Service {
-    pub(crate) fn new(broker: &Arc<Broker>, monitor: &Monitor) -> Self {
+    /// The service publishes this broker's state in `status`, from which the monitor takes its metrics.
+    pub fn new(
+        broker: &Arc<Broker>,
+        roster: AddressRoster,
+        status: Arc<ArcSwapOption<RemoteStatus>>,
+    ) -> Self {
         let (sender, calls) = mpsc::channel(CALLS_MAX);
         broker.remote.calls.get_or_init(|| sender);
-        let carriers = carriers_with_roster(monitor.roster(), &broker.security.to_quorum);
+        let carriers = carriers_with_roster(roster, &broker.security.to_quorum);
         let mut reporter = broker.problem_list().reporter();
         reporter.replace(Vec::new(), unchecked(has_store(broker)));
         Self {
             reporter,
             broker: broker.clone(),
             carriers,
-            status: monitor.remote_status(),
+            status,
             calls,
             first_call: None,
         }
     }
 
     /// Returns once the thread has something to do.
-    pub(crate) async fn needed(&mut self) {
+    pub async fn needed(&mut self) {
         let mut applied = self.broker.applied.subscribe();
         while self.first_call.is_none() && !has_store(&self.broker) {
             tokio::select! {
@@ -120,7 +127,14 @@ impl Service {
         }
     }
 
-    pub(crate) async fn run(mut self) {
+    /// Runs until the future is dropped. Must be called inside a `LocalSet`.
+    ///
+    /// The future is boxed, so that its code is compiled in this crate (decision 0030).
+    pub fn run(self) -> Pin<Box<dyn Future<Output = ()>>> {
+        Box::pin(self.serve())
+    }
+
+    async fn serve(mut self) {
         let agent = Rc::new(Agent {
             broker: self.broker,
             carriers: self.carriers,

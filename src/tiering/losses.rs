@@ -6,19 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use ottla_broker::findings::FindingsFile;
+use ottla_metadata::feature::Feature;
+use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_platform::collect::CollectTree as _;
 use ottla_remote::manifest::Span;
 use ottla_remote::name::{Directory, Kind, Name};
 use ottla_remote::sweep::Swept;
 use ottla_remote::{Bucket, Error, Result};
+use ottla_replica::ReplicaKey;
 use serde::{Deserialize, Serialize};
 
 use super::judge::losses::{is_unneeded, with_losses};
 use super::steps::{Step, parsed};
 use super::{Agent, REPORT_EVERY};
-use crate::metadata::feature::Feature;
-use crate::metadata::{PartitionIndex, TopicId};
-use crate::replica::ReplicaKey;
 
 const FILE: &str = "damaged-objects.json";
 const DAMAGED_MAX: usize = 10_000;
@@ -42,7 +42,7 @@ impl Losses {
             all.remove(&name.to_string());
         } else if all.len() < DAMAGED_MAX {
             all.entry(name.to_string())
-                .or_insert_with(|| crate::clock::wall().as_millis());
+                .or_insert_with(|| ottla_telemetry::clock::wall().as_millis());
         }
     }
 

@@ -1,10 +1,9 @@
 //! The special rules of tiered storage for a topic that a mirror writes. Pure.
 
+use ottla_config::Tiering;
+use ottla_metadata::PartitionIndex;
+use ottla_metadata::mirror::{MirroredTopic, NO_MIRROR, Phase};
 use ottla_storage::LeaderEpoch;
-
-use crate::config::Tiering;
-use crate::metadata::PartitionIndex;
-use crate::metadata::mirror::{MirroredTopic, NO_MIRROR, Phase};
 
 /// Whether a log that ends at `end`, in `last_epoch`, has records that the topic's reversal
 /// discards.
@@ -49,7 +48,7 @@ pub(super) fn restricted(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::mirror::Reversal;
+    use ottla_metadata::mirror::Reversal;
 
     #[test]
     fn t4_a_reversed_log_is_uploaded_only_after_its_cut() {

@@ -5,23 +5,23 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::apply::partition_config;
+use ottla_metadata::remote::{LogChange, RemoteChange, RemoteLog};
+use ottla_metadata::{TopicId, TopicImage};
 use ottla_remote::name::Directory;
 use ottla_remote::plan::Survey;
 use ottla_remote::tier::Leader;
 use ottla_remote::upload::Source;
 use ottla_remote::{Error, Result, async_trait};
+use ottla_replica::view::{Led, View};
+use ottla_replica::{Replica, ReplicaKey};
 use ottla_storage::time::WallMillis;
 use ottla_storage::{Excerpt, LeaderEpoch, LogView, Offset, ReadError};
+use ottla_telemetry::clock;
 
 use super::connection::Connection;
 use super::judge::losses;
 use super::{Agent, aside, local, mirrored, transfers};
-use crate::broker::apply::partition_config;
-use crate::clock;
-use crate::metadata::remote::{LogChange, RemoteChange, RemoteLog};
-use crate::metadata::{TopicId, TopicImage};
-use crate::replica::view::{Led, View};
-use crate::replica::{Replica, ReplicaKey};
 
 /// The size of a chunk. A chunk is uploaded in a single request, because a failed multipart upload
 /// would leave parts that no listing shows.

@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use futures_util::TryStreamExt;
+use ottla_metadata::TopicId;
+use ottla_metadata::remote::RemoteChange;
 use ottla_platform::collect::CollectTree as _;
 use ottla_remote::name::{Directory, Kind, Name};
 use ottla_remote::{Bucket, Cloud, Limits, Result, Store};
+use ottla_telemetry::clock;
+use ottla_telemetry::listing::sentences;
 use uuid::Uuid;
 
 use super::judge::store::{Resemblance, forgotten_prefix};
 use super::{Agent, local};
-use crate::clock;
-use crate::metadata::TopicId;
-use crate::metadata::remote::RemoteChange;
-use crate::telemetry::listing::sentences;
 
 impl Agent {
     /// Opens the root that `remote.storage.url` names, which several clusters may share.

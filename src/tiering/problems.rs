@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_client::remote::RemoteStatus;
+use ottla_metadata::TopicId;
 use ottla_remote::{Error, Result};
+use ottla_replica::ReplicaKey;
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::clock;
+use ottla_telemetry::listing::sentences;
+use ottla_telemetry::problems::{Code, Problem};
 
 use super::Agent;
-use crate::clock;
-use crate::metadata::TopicId;
-use crate::replica::ReplicaKey;
-use crate::telemetry::listing::sentences;
-use crate::telemetry::problems::{Code, Problem};
 
 /// A store that is down fails every partition, so only this many problems are logged and shown.
 const SHOWN_MAX: usize = 10;

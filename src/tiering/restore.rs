@@ -25,9 +25,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use ottla_metadata::mirror::MirroredTopic;
+use ottla_metadata::remote::RemoteChange;
+use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_remote::Result;
+use ottla_replica::ReplicaKey;
 use ottla_runtime::task;
 use ottla_storage::{LeaderEpoch, Offset};
+use ottla_telemetry::clock;
 use tokio::time::sleep;
 
 pub(super) use self::begin::begin;
@@ -39,11 +44,6 @@ use super::partition::Partition;
 use super::problems::Subject;
 use super::steps::{Step, parsed};
 use super::{Agent, local};
-use crate::clock;
-use crate::metadata::mirror::MirroredTopic;
-use crate::metadata::remote::RemoteChange;
-use crate::metadata::{PartitionIndex, TopicId};
-use crate::replica::ReplicaKey;
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const RETRY_AFTER: Duration = Duration::from_secs(2);

@@ -14,13 +14,13 @@ use ottla_remote::copy::is_worth_tiering;
 use ottla_remote::plan::Survey;
 use ottla_remote::tier::{self, Leader};
 use ottla_remote::{Error, Result};
+use ottla_replica::ReplicaKey;
 use ottla_runtime::task;
 use tokio::sync::{Mutex, Semaphore};
 
 use super::partition::Partition;
 use super::problems::Subject;
 use super::{Agent, local, unreadable};
-use crate::replica::ReplicaKey;
 
 /// The most partitions that are visited concurrently. `STEPS_MAX` is the most that use the store
 /// concurrently.

@@ -13,10 +13,15 @@ use ottla_broker::duty::broker_in_charge;
 use ottla_client::remote::{
     self as orders, Action, Job, Receipt, RemoteStatus, StoredBackup, SweepReport, Ticket,
 };
+use ottla_controller::command::RemoteError;
+use ottla_metadata::feature::Feature;
+use ottla_metadata::remote::RemoteStore;
 use ottla_remote::{Result, catalog};
 use ottla_runtime::task;
 use ottla_storage::pace::Backoff;
 use ottla_storage::time::{MonoMillis, WallMillis};
+use ottla_telemetry::clock;
+use ottla_telemetry::listing::sentences;
 use tokio::sync::{Mutex, Notify};
 
 use super::judge::basis::{Anew, LastPartial};
@@ -25,11 +30,6 @@ use super::judge::sweep::Kind;
 use super::problems::Subject;
 use super::steps::Step;
 use super::{Agent, backup, damage, local, prefix, restore, sweeps, verification};
-use crate::clock;
-use crate::controller::command::RemoteError;
-use crate::metadata::feature::Feature;
-use crate::metadata::remote::RemoteStore;
-use crate::telemetry::listing::sentences;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const CLAIM_WITHIN: Duration = Duration::from_secs(5);

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use ottla_broker::duty::broker_in_charge;
 use ottla_client::remote::{BackupInfo, BackupStatus, BrokerStatus, RemoteStatus, StoredBackup};
+use ottla_metadata::BrokerId;
+use ottla_metadata::feature::Feature;
+use ottla_metadata::remote::BackupRef;
 use ottla_remote::backup::Backup;
 
 use super::problems::Subject;
 use super::steps::{Step, parsed};
 use super::{Agent, sweeps};
-use crate::metadata::BrokerId;
-use crate::metadata::feature::Feature;
-use crate::metadata::remote::BackupRef;
 
 const fn info(backup: &BackupRef) -> BackupInfo {
     BackupInfo {

@@ -4,12 +4,12 @@
 use std::rc::Rc;
 
 use futures_util::future::join_all;
+use ottla_metadata::BrokerId;
 use ottla_remote::Result;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Agent, cut, local, losses, restore, status, sweeps};
-use crate::metadata::BrokerId;
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Step {

@@ -6,11 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::remote::{BackupInfo, DeletedOffsets, StoredBackup, SweepReport};
+use ottla_config::{agreement, broker_keys};
+use ottla_metadata::remote::{RemoteChange, RemoteStore};
 use ottla_platform::collect::CollectTree as _;
 use ottla_remote::catalog::{self, Expiry, Retention};
 use ottla_remote::name::Directory;
 use ottla_remote::sweep::{Order, Swept, sweep_by};
 use ottla_remote::{Error, Result, stamp};
+use ottla_replica::ReplicaKey;
+use ottla_telemetry::clock;
 
 use super::connection::{Connection, unless_full};
 use super::judge::losses::unexamined;
@@ -19,10 +23,6 @@ use super::losses::{self, key_of};
 use super::problems::Subject;
 use super::steps::{Step, parsed};
 use super::{Agent, damage, status};
-use crate::clock;
-use crate::config::{agreement, broker_keys};
-use crate::metadata::remote::{RemoteChange, RemoteStore};
-use crate::replica::ReplicaKey;
 
 const NAMED_MAX: usize = 20;
 const RANGES_MAX: usize = 1000;

@@ -5,12 +5,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use ottla_remote::Window;
+use ottla_replica::throttle::Throttle;
 use ottla_runtime::task;
+use ottla_telemetry::clock;
 use tokio::sync::Semaphore;
 
 use super::Agent;
-use crate::clock;
-use crate::throttle::Throttle;
 
 #[derive(Default)]
 pub(super) struct Transfers {

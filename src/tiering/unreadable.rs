@@ -8,18 +8,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ottla_broker::findings::FindingsFile;
+use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_platform::collect::CollectTree as _;
 use ottla_remote::manifest::Span;
 use ottla_remote::name::Directory;
+use ottla_replica::ReplicaKey;
 use ottla_storage::Offset;
+use ottla_telemetry::clock;
+use ottla_telemetry::problems::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::{Agent, REPORT_EVERY};
-use crate::clock;
-use crate::metadata::{PartitionIndex, TopicId};
-use crate::replica::ReplicaKey;
-use crate::telemetry::problems::{Code, Problem};
 
 const FILE: &str = "unreadable-objects.json";
 const FINDINGS_MAX: usize = 100_000;

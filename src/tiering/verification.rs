@@ -13,18 +13,18 @@ use std::time::Duration;
 
 use ottla_broker::findings::FindingsFile;
 use ottla_client::remote::VerifyReport;
+use ottla_metadata::feature::Feature;
 use ottla_remote::name::Name;
 use ottla_remote::verify::{Inspector, verify};
 use ottla_remote::{Error, Result, async_trait, catalog};
+use ottla_replica::throttle::Throttle;
+use ottla_telemetry::clock;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use self::conclusion::{Facts, Failure};
 use super::losses::key_of;
 use super::{Agent, damage, local, sweeps, transfers, unreadable};
-use crate::clock;
-use crate::metadata::feature::Feature;
-use crate::throttle::Throttle;
 
 const FILE: &str = "verification.json";
 const KEY: &str = "pass";

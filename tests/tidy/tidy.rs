@@ -150,11 +150,10 @@ const IMPORTS: &[(&str, &str)] = &[
     ("ottla_cli", ""),
     ("checkup", ""),
     ("monitor", ""),
-    ("tiering", "monitor"),
     ("console", "ottla_cli monitor"),
     ("http", "ottla_cli monitor console"),
-    ("node", "checkup monitor tiering console http"),
-    ("offline", "tiering node"),
+    ("node", "checkup monitor console http"),
+    ("offline", "node"),
     ("testing", "node"),
     ("cli", "ottla_cli monitor node offline"),
 ];

@@ -12,7 +12,6 @@ use crate::broker::{
     unclean_recovery,
 };
 use crate::net::peers::PeerPool;
-use crate::tiering;
 
 /// The nice value of the scrubber, the thread that verifies logs in the background. 19 is the lowest priority.
 const SCRUBBER_NICENESS: i32 = 19;
@@ -28,7 +27,7 @@ impl BackgroundJobs {
     pub(super) fn start(
         broker: &Arc<Broker>,
         fs: &Arc<dyn Fs>,
-        services: (Mirrors, tiering::Service),
+        services: (Mirrors, ottla_tiering::Service),
     ) -> io::Result<Self> {
         let problems = broker.problem_list();
         let (mut awaited_jobs, mut detached_jobs) = (Runner::new(problems), Runner::new(problems));
@@ -83,7 +82,7 @@ async fn run_replica_maintenance(broker: Arc<Broker>) {
 /// mirroring and tiering once they are needed.
 async fn run_housekeeping_and_on_demand_services(
     broker: Arc<Broker>,
-    (mut mirrors, mut tiering): (Mirrors, tiering::Service),
+    (mut mirrors, mut tiering): (Mirrors, ottla_tiering::Service),
 ) {
     let runner = || Runner::new(broker.problem_list());
     let run_mirrors = async {

@@ -62,7 +62,7 @@ impl DataPlane {
         broker: &Arc<Broker>,
         cleaned: &Arc<CleanerCounters>,
         fs: &Arc<dyn Fs>,
-        services: (Mirrors, crate::tiering::Service),
+        services: (Mirrors, ottla_tiering::Service),
     ) -> Result<Self, StartError> {
         apply::set_strays_aside(broker.here(), &broker.metadata.image());
         broker.replicas.recover().map_err(StartError::Thread)?;

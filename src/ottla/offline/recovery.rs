@@ -89,7 +89,7 @@ pub(crate) fn prepare(
         .warnings
         .extend(plan::warnings(&request, &report.inventory, &old, &plan));
     let is_marked = |dir: &PathBuf| {
-        read_all(&*disks.storage, &dir.join(crate::tiering::CHECKED), 1 << 16).is_ok()
+        read_all(&*disks.storage, &dir.join(ottla_tiering::CHECKED), 1 << 16).is_ok()
     };
     if config.remote.url.is_some()
         || config.storage.dirs.iter().any(is_marked)

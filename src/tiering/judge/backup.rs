@@ -5,17 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_remote::backup::LogBackup;
-use ottla_storage::time::WallMillis;
-use ottla_storage::{LeaderEpoch, Offset};
-
-use crate::clock;
-use crate::metadata::mirror::NO_MIRROR;
-use crate::metadata::remote::RemoteLog;
-use crate::metadata::{
+use ottla_metadata::mirror::NO_MIRROR;
+use ottla_metadata::remote::RemoteLog;
+use ottla_metadata::{
     BrokerId, MetadataImage, PartitionImage, PartitionIndex, TRANSACTION_TOPIC, TopicImage,
 };
-use crate::replica::ReplicaKey;
+use ottla_remote::backup::LogBackup;
+use ottla_replica::ReplicaKey;
+use ottla_storage::time::WallMillis;
+use ottla_storage::{LeaderEpoch, Offset};
+use ottla_telemetry::clock;
 
 /// Why a backup lacks a partition.
 #[derive(Clone, Debug, thiserror::Error)]

@@ -1,11 +1,10 @@
 //! Decides which earlier copies a backup may reuse. A backup must not reference an object that a
 //! sweep may have deleted (T3).
 
+use ottla_metadata::remote::GENERATION_MARGIN;
 use ottla_remote::backup::LogBackup;
 use ottla_remote::name::Name;
 use serde::{Deserialize, Serialize};
-
-use crate::metadata::remote::GENERATION_MARGIN;
 
 /// Whether the quorum was not recovered between the generations `then` and `now`.
 pub(crate) const fn is_same_history(then: u64, now: u64) -> bool {
@@ -62,7 +61,7 @@ mod tests {
     use ottla_remote::name::{Directory, Kind};
 
     use super::*;
-    use crate::metadata::remote::{ObjectRef, RemoteLog};
+    use ottla_metadata::remote::{ObjectRef, RemoteLog};
 
     const OBJECT: ObjectRef = ObjectRef {
         number: 100,

@@ -106,7 +106,7 @@ mod tests {
     use ottla_storage::batch::{BatchBuilder, NewRecord};
 
     use super::*;
-    use crate::metadata::remote::{BackupRef, GENERATION_MARGIN, ObjectRef};
+    use ottla_metadata::remote::{BackupRef, GENERATION_MARGIN, ObjectRef};
 
     const OBJECT: ObjectRef = ObjectRef {
         number: 100,

@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
+use ottla_metadata::remote::RemoteStore;
 use ottla_storage::time::WallMillis;
-
-use crate::metadata::remote::RemoteStore;
 
 /// A scheduled backup waits at most this long for a clock that is in doubt. It waits because a
 /// backup that is dated in the future would be mistaken for the newest.

@@ -1,7 +1,7 @@
 //! Decides which prefix in the store is the cluster's, and whether a broker has proved that the others share it (B2, decision 0046).
 
-use crate::metadata::BrokerId;
-use crate::metadata::remote::RemoteStore;
+use ottla_metadata::BrokerId;
+use ottla_metadata::remote::RemoteStore;
 
 /// What a broker does to give the cluster its prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,10 +1,16 @@
 //! Runs `ottla backup restore` up to the point where the leaders start to copy the records.
 
 use ottla_client::remote::Receipt;
+use ottla_config::{TopicConfig, agreement, topic_keys};
+use ottla_metadata::feature::Feature;
+use ottla_metadata::is_internal;
+use ottla_metadata::remote::{RemoteChange, TopicRestore};
 use ottla_remote::backup::{Backup, LogBackup};
 use ottla_remote::damage::Inspection;
 use ottla_remote::{Error, Result};
 use ottla_storage::time::WallMillis;
+use ottla_telemetry::clock;
+use ottla_telemetry::listing::{listed, sentences};
 
 use super::bring;
 use super::choice::{self, Content, Verdict};
@@ -12,17 +18,11 @@ use super::places::{self, Listed};
 use super::positions::Groups;
 use super::readers::Replays;
 use super::source::{Detail, Source};
-use crate::clock;
-use crate::config::{TopicConfig, agreement, topic_keys};
-use crate::metadata::feature::Feature;
-use crate::metadata::is_internal;
-use crate::metadata::remote::{RemoteChange, TopicRestore};
-use crate::telemetry::listing::{listed, sentences};
-use crate::tiering::{Agent, damage, local};
+use crate::{Agent, damage, local};
 
 /// Starts restoring `topic` under `name`. If the same restore is already running, the caller only
 /// has to wait for it.
-pub(in crate::tiering) async fn begin(
+pub(crate) async fn begin(
     agent: &Agent,
     topic: &str,
     name: String,

@@ -7,27 +7,27 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_coordinator::group::error::GroupError;
+use ottla_coordinator::group::names::GroupId;
+use ottla_coordinator::group::readers::{Position, Positions, RestorePositions};
+use ottla_coordinator::share::Stored;
+use ottla_metadata::mirror::MirroredTopic;
+use ottla_metadata::remote::RemoteChange;
+use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_quorum::relay;
 use ottla_remote::{Error, Result};
 use ottla_storage::Offset;
+use ottla_telemetry::clock;
+use ottla_telemetry::listing::listed;
+use ottla_wire::versioned;
 use serde::{Deserialize, Serialize};
 
 use super::places;
 use super::positions::Groups;
 use super::readers::Replays;
 use super::source::Source;
-use crate::clock;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::names::GroupId;
-use crate::coordinator::group::readers::{Position, Positions, RestorePositions};
-use crate::coordinator::share::Stored;
-use crate::metadata::mirror::MirroredTopic;
-use crate::metadata::remote::RemoteChange;
-use crate::metadata::{PartitionIndex, TopicId};
-use crate::telemetry::listing::listed;
-use crate::tiering::steps::{Step, parsed};
-use crate::tiering::{Agent, local};
-use crate::wire::versioned;
+use crate::steps::{Step, parsed};
+use crate::{Agent, local};
 
 const GROUPS_AT_ONCE: usize = 16;
 
@@ -43,7 +43,7 @@ const PROGRESS_VERSION: i16 = 1;
 
 /// Some positions of one group, on their way to its coordinator.
 #[derive(Default, Serialize, Deserialize)]
-pub(in crate::tiering) struct Parcel {
+pub(crate) struct Parcel {
     group: String,
     topic: [u8; 16],
     /// Each partition with its offset and metadata.
@@ -54,7 +54,7 @@ pub(in crate::tiering) struct Parcel {
 
 /// A coordinator's final answer.
 #[derive(Serialize, Deserialize)]
-pub(in crate::tiering) enum Reply {
+pub(crate) enum Reply {
     /// The positions are stored, except in the partitions `kept`, where the group keeps a different
     /// position.
     Stored {
@@ -240,7 +240,7 @@ async fn ask_coordinator(agent: &Agent, id: &GroupId, step: &Step) -> Result<Rep
 }
 
 /// Passes a parcel to this broker's coordinator. An error means that the sender should try again.
-pub(in crate::tiering) async fn accept(agent: &Agent, parcel: Parcel) -> Result<Reply> {
+pub(crate) async fn accept(agent: &Agent, parcel: Parcel) -> Result<Reply> {
     let restore = unpack(parcel).ok_or_else(|| local("the positions are invalid"))?;
     let coordinators = &agent.broker.coordinators;
     let located = coordinators.locate(&agent.image(), restore.group.as_str());

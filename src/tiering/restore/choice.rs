@@ -3,7 +3,7 @@
 //! A name may have belonged to several topics. The newest one is often a successor that a producer has created by accident, so the
 //! operator has to choose.
 
-use crate::metadata::TopicId;
+use ottla_metadata::TopicId;
 
 /// What a backup has under the wanted name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

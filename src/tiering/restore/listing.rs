@@ -12,7 +12,7 @@ use ottla_remote::damage::Inspection;
 use super::places::{self, Listed, Place};
 use super::readers::Replays;
 use super::source::{Detail, Source};
-use crate::tiering::{Agent, damage, local};
+use crate::{Agent, damage, local};
 
 const BACKUPS_MAX: usize = 1000;
 
@@ -79,11 +79,7 @@ struct Listing<'a> {
     examined: Vec<Examined>,
 }
 
-pub(in crate::tiering) async fn list(
-    agent: &Agent,
-    name: &str,
-    wanted: Option<i64>,
-) -> Result<Receipt> {
+pub(crate) async fn list(agent: &Agent, name: &str, wanted: Option<i64>) -> Result<Receipt> {
     let connection = agent.connection()?;
     agent.confirm_without_upload(&connection).await?;
     let mut warnings = Vec::new();

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use ottla_remote::backup::LogBackup;
 use ottla_remote::{Error, Result};
+use ottla_replica::mirrored::{NotTaken, Step};
 use ottla_storage::batch::{BatchBuilder, Batches, EndTxnMarker, ProducerStamp};
 use ottla_storage::time::WallMillis;
 use ottla_storage::{Excerpt, Offset};
+use ottla_telemetry::clock;
 
 use super::places::Listed;
-use crate::clock;
-use crate::replica::mirrored::{NotTaken, Step};
-use crate::tiering::partition::{Partition, offset};
-use crate::tiering::{Agent, local, rounds};
+use crate::partition::{Partition, offset};
+use crate::{Agent, local, rounds};
 
 /// The leader appends about this much and then waits for its followers, which would otherwise fall out of the ISR.
 const APPEND_BYTES: usize = 1 << 20;

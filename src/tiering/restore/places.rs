@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_client::remote::TopicInBackup;
+use ottla_metadata::MetadataImage;
+use ottla_metadata::remote::GENERATION_MARGIN;
 use ottla_remote::backup::Backup;
 use ottla_remote::catalog::{self, Entry};
 use ottla_remote::manifest::Span;
 use ottla_remote::name::{Directory, Kind};
 use ottla_remote::{Bucket, Cloud, Limits, Result};
 
-use crate::metadata::MetadataImage;
-use crate::metadata::remote::GENERATION_MARGIN;
-use crate::tiering::connection::Connection;
-use crate::tiering::{Agent, local, losses, transfers};
+use crate::connection::Connection;
+use crate::{Agent, local, losses, transfers};
 
 /// The old store may be gone, which must not hold up a restore from the cluster's own backups for long.
 const SEARCH_WITHIN: Duration = Duration::from_secs(30);

@@ -6,11 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_coordinator::group::names::GroupId;
+use ottla_coordinator::group::readers::{Position, Positions};
+use ottla_metadata::PartitionIndex;
 use ottla_storage::Offset;
-
-use crate::coordinator::group::names::GroupId;
-use crate::coordinator::group::readers::{Position, Positions};
-use crate::metadata::PartitionIndex;
 
 /// The groups that have a position in one topic.
 pub(super) type Groups = BTreeMap<GroupId, Positions>;
@@ -62,7 +61,7 @@ pub(super) fn to_bring(mut groups: Groups, bounds: &BTreeMap<PartitionIndex, Bou
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::coordinator::share::{Fate, Progress, Span};
+    use ottla_coordinator::share::{Fate, Progress, Span};
 
     #[test]
     fn a_position_moves_into_the_restored_log_and_keeps_its_finished_jobs() {

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_metadata::PartitionIndex;
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::{LeaderEpoch, Offset};
-
-use crate::metadata::PartitionIndex;
 
 /// A report that a leader has copied a whole partition, and that its replicas have confirmed the
 /// records up to `end`.

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 
 use anyhow::Context as _;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_coordinator::group::readers::Readers;
+use ottla_metadata::{GROUP_TOPIC, PartitionIndex, TopicId};
 use ottla_remote::Result;
 use ottla_remote::backup::LogBackup;
 use ottla_storage::Excerpt;
 use ottla_storage::batch::Batches;
+use ottla_telemetry::listing::listed;
 
 use super::PARTITIONS_AT_ONCE;
 use super::places::Place;
 use super::positions::{self, Groups};
 use super::source::Source;
-use crate::coordinator::group::readers::Readers;
-use crate::metadata::{GROUP_TOPIC, PartitionIndex, TopicId};
-use crate::telemetry::listing::listed;
-use crate::tiering::{Agent, aside};
+use crate::{Agent, aside};
 
 /// What a backup says about a topic's groups.
 #[derive(Default)]

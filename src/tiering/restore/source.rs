@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use ottla_client::remote::{GroupInBackup, GroupOffset, PartitionInBackup, TopicInBackup};
+use ottla_coordinator::group::readers::Position;
+use ottla_metadata::record::{Record, Resource};
+use ottla_metadata::remote::BACKUP_EXCLUDE;
+use ottla_metadata::{GROUP_TOPIC, Overrides, PartitionIndex, TopicId};
 use ottla_remote::backup::{Backup, LogBackup};
 use ottla_remote::name::Directory;
 use ottla_remote::{Error, Result};
 use ottla_storage::Offset;
 
 use super::positions::{Bounds, Groups};
-use crate::coordinator::group::readers::Position;
-use crate::metadata::record::{Record, Resource};
-use crate::metadata::remote::BACKUP_EXCLUDE;
-use crate::metadata::{GROUP_TOPIC, Overrides, PartitionIndex, TopicId};
 
 pub(super) struct Source {
     pub(super) id: TopicId,

@@ -3,7 +3,7 @@
 //! Sweeps continue during a verification, so an unreadable object may merely have expired. A dry
 //! run after the verification distinguishes the two cases.
 
-use crate::telemetry::listing::listed;
+use ottla_telemetry::listing::listed;
 
 /// Something that the verification could not read.
 pub(super) struct Failure {

@@ -1,11 +1,11 @@
 //! Tests the verdicts for a cluster with one partition, which broker 1 leads.
 
+use ottla_metadata::TopicId;
+use ottla_metadata::record::{PartitionState, Record, Resource};
+use ottla_metadata::remote::{BACKUP_EXCLUDE, TIERING};
 use uuid::Uuid;
 
 use super::*;
-use crate::metadata::TopicId;
-use crate::metadata::record::{PartitionState, Record, Resource};
-use crate::metadata::remote::{BACKUP_EXCLUDE, TIERING};
 
 const KEY: ReplicaKey = ReplicaKey {
     topic: TopicId::new(Uuid::from_bytes([7; 16])),
