@@ -1,6 +1,6 @@
 //! ottla is a log store that speaks the Apache Kafka protocol. It is one binary and needs no JVM and no formatting step.
 //!
-//! This crate builds a [`node`] out of the crates that it re-exports, and [`cli::run`] is the binary's entry point. ARCHITECTURE.md
+//! This crate builds a [`node`] out of ottla's other crates, and [`cli::run`] is the binary's entry point. ARCHITECTURE.md
 //! describes each crate. [`testing`] runs a cluster inside your own tests. The other public items exist for ottla's own parts and tests.
 
 mod checkup;
@@ -36,6 +36,13 @@ pub mod broker {
     };
 }
 
+/// Fetches records from the partitions' leaders for this broker's follower replicas.
+pub mod fetcher {
+    pub use ottla_fetcher::{
+        Accepted, Ask, Fetchers, Limit, Partitions, Pipeline, Position, Purpose, Step, Window, said,
+    };
+}
+
 /// Connects a node to the metadata quorum.
 pub mod quorum {
     pub use ottla_quorum::{
@@ -50,13 +57,6 @@ pub mod replica {
         Chore, OPEN_PAUSE, PartitionChange, Producers, Replica, ReplicaKey, ReplicaMap, Replicas,
         Watching, batch_policy, combining, directory_moves, following, isr_change, mirrored, news,
         placement, repair, replicas, request, stats, throttle, tiered, view, worker,
-    };
-}
-
-/// Fetches records from the partitions' leaders for this broker's follower replicas.
-pub mod fetcher {
-    pub use ottla_fetcher::{
-        Accepted, Ask, Fetchers, Limit, Partitions, Pipeline, Position, Purpose, Step, Window, said,
     };
 }
 
