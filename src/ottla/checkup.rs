@@ -54,7 +54,7 @@ pub(crate) struct Checkups {
     /// The quorum's runtime, on which the connections live.
     runtime: Handle,
     /// The id of this incarnation of the cluster.
-    quorum: Uuid,
+    cluster_incarnation: Uuid,
     process: Incarnation,
     settings: Overrides,
     links: Mutex<Links>,
@@ -64,7 +64,7 @@ pub(crate) struct Checkups {
     /// The last version of the metadata in which `syncs` has found the coordinators' topics synced.
     synced_in: Mutex<Option<ImageVersion>>,
     /// Wakes the leader's work at each tick, and when an answer changes the observations.
-    news: Notify,
+    diagnosis_due: Notify,
     /// Wakes the judgement of the clock.
     clocks_compared: Notify,
 }
@@ -72,8 +72,10 @@ pub(crate) struct Checkups {
 impl Checkups {
     pub(crate) fn new(
         broker: Arc<Broker>,
-        (raft, carriers, runtime): (Raft, Carriers, Handle),
-        quorum: Uuid,
+        raft: Raft,
+        carriers: Carriers,
+        runtime: Handle,
+        cluster_incarnation: Uuid,
         process: Incarnation,
     ) -> Arc<Self> {
         let calendar = calendar::Calendar::new(clock::mono(), clock::system());
@@ -84,14 +86,14 @@ impl Checkups {
             raft,
             carriers,
             runtime,
-            quorum,
+            cluster_incarnation,
             process,
             links: Mutex::default(),
             own_location: Mutex::default(),
             claims: Mutex::default(),
             calendar: Mutex::new(calendar),
             synced_in: Mutex::default(),
-            news: Notify::new(),
+            diagnosis_due: Notify::new(),
             clocks_compared: Notify::new(),
         })
     }
@@ -107,13 +109,13 @@ impl Checkups {
         let (mut reporter, mut hang) = (Reporter::new(&self.broker), Lasting::default());
         loop {
             let (metrics, image) = (self.raft.metrics(), self.broker.metadata.image());
-            self.call_those_due(&metrics, &image);
-            self.tell_broker();
+            self.call_due_peers(&metrics, &image);
+            self.update_deafness();
             reporter.replace(self.own_problems());
             if let Some(reason) = self.reason_to_stop(&mut hang) {
                 return reason;
             }
-            self.news.notify_one();
+            self.diagnosis_due.notify_one();
             self.clocks_compared.notify_one();
             task::sleep_aligned(
                 if self.broker.config.is_clustered() || members(&metrics).count() > 1 {
@@ -140,7 +142,7 @@ impl Checkups {
         self.raft.leader() == Some(self.raft.node())
     }
 
-    fn call_those_due(self: &Arc<Self>, metrics: &Metrics, image: &MetadataImage) {
+    fn call_due_peers(self: &Arc<Self>, metrics: &Metrics, image: &MetadataImage) {
         let (me, counters) = (self.broker.id, self.broker.replicas.counters());
         let others: BTreeMap<_, _> = members(metrics).filter(|(id, _)| *id != me).collect_tree();
         let serving = |id| {
@@ -194,7 +196,7 @@ impl Checkups {
         }
         let is_news = self.links().note_answer(id, sent, report);
         if is_news {
-            self.news.notify_one();
+            self.diagnosis_due.notify_one();
         }
     }
 
@@ -207,7 +209,7 @@ impl Checkups {
             .as_ref()
             .map(|it| it.location.clone());
         let call = Call {
-            quorum: self.quorum.as_u128(),
+            quorum: self.cluster_incarnation.as_u128(),
             node: self.broker.id.get(),
             process: self.process.0.as_u128(),
             leads: self.leads(),
@@ -225,8 +227,8 @@ impl Checkups {
 
     /// Answers another node, if `body` is a checkup from this cluster. `source` is the caller's address, if it has authenticated.
     pub(crate) fn answer(&self, body: &[u8], source: Option<IpAddr>) -> Option<Vec<u8>> {
-        let call =
-            messages::decode::<Call>(body).filter(|it| it.quorum == self.quorum.as_u128())?;
+        let call = messages::decode::<Call>(body)
+            .filter(|it| it.quorum == self.cluster_incarnation.as_u128())?;
         self.raft.note_reached();
         let caller = BrokerId::from_wire(call.node)?;
         let is_clone = self.links().note_call(caller, call.process);
@@ -276,7 +278,7 @@ impl Checkups {
             && agreement::value(&layers, image, SIDELINE_ENABLE) == "true"
     }
 
-    fn tell_broker(&self) {
+    fn update_deafness(&self) {
         let since_leader = self.raft.since_leader();
         let is_led = self.leads() || since_leader.is_some_and(|since| since < 4 * TICK);
         let is_deaf = self.links().is_deaf(is_led);

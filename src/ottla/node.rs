@@ -39,13 +39,13 @@ use crate::security::{Security, SetupError};
 use crate::telemetry::counters::Counters;
 
 mod background;
+mod broker_calls;
 mod cleaner;
 mod connection_rules;
 mod container;
 mod controller_role;
 mod data_plane;
 mod descriptors;
-mod desk;
 pub(crate) mod directories;
 pub(crate) mod embedded;
 mod first_users;
@@ -61,8 +61,8 @@ pub(crate) mod quorum;
 pub(crate) mod systemd;
 mod trimming;
 
+use broker_calls::BrokerCallService;
 use data_plane::DataPlane;
-use desk::BrokerCallService;
 use directories::Directories;
 use quorum::{QuorumThread, broker_registration_command};
 use systemd::SystemdNotifier;
@@ -219,7 +219,7 @@ impl Ending {
 /// The channel through which any thread can ask the node to stop. The first reason reported takes effect.
 #[derive(Clone, Debug)]
 struct StopChannel {
-    waiting: SyncSender<Ending>,
+    sender: SyncSender<Ending>,
     first: watch::Sender<Option<Ending>>,
     /// Whether [`Ending::Asked`] was reported, even after another reason.
     was_asked: Arc<AtomicBool>,
@@ -229,11 +229,11 @@ struct StopChannel {
 
 impl StopChannel {
     fn new() -> (Self, Receiver<Ending>) {
-        let (waiting, endings) = sync_channel(8);
+        let (sender, endings) = sync_channel(8);
         let first = watch::Sender::new(None);
         (
             Self {
-                waiting,
+                sender,
                 first,
                 was_asked: Arc::default(),
                 owns_process: true,
@@ -252,7 +252,7 @@ impl StopChannel {
     fn request_stop(&self, ending: Ending) {
         self.was_asked
             .fetch_or(ending == Ending::Asked, Ordering::Relaxed);
-        let _ = self.waiting.try_send(ending.clone());
+        let _ = self.sender.try_send(ending.clone());
         self.first.send_if_modified(|first| {
             let is_first = first.is_none();
             first.get_or_insert(ending);
@@ -313,33 +313,35 @@ impl Node {
     /// # Errors
     /// See [`StartError`]. Unless the error is fatal, nothing is left running. A retry reuses the files that were already created.
     pub fn start(config: NodeConfig, disks: &Disks) -> Result<Self, StartError> {
-        Self::start_and_retry_on_address_change(config, disks, StopChannel::new())
+        let (stop_channel, endings) = StopChannel::new();
+        Self::start_with_retry(config, disks, stop_channel, endings)
     }
 
     /// Stops the node and starts it again, after [`Ending::AddressChanged`].
     pub(crate) fn restart(self, disks: &Disks) -> Result<Self, StartError> {
-        let channel = StopChannel::with_signal_handlers()?;
+        let (stop_channel, endings) = StopChannel::with_signal_handlers()?;
         let config = self.config.clone();
         self.monitor.stopping();
         self.hand_over(RESTART_HANDOVER_TIMEOUT);
         self.stop_components();
-        Self::start_and_retry_on_address_change(config, disks, channel)
+        Self::start_with_retry(config, disks, stop_channel, endings)
     }
 
     /// Starts a node, and begins again if one of its addresses changes while it waits for the other nodes.
-    fn start_and_retry_on_address_change(
+    fn start_with_retry(
         config: NodeConfig,
         disks: &Disks,
-        channel: (StopChannel, Receiver<Ending>),
+        stop_channel: StopChannel,
+        endings: Receiver<Ending>,
     ) -> Result<Self, StartError> {
-        let was_asked = channel.0.was_asked.clone();
-        match Self::start_with_stop_channel(config.clone(), disks, channel) {
+        let was_asked = stop_channel.was_asked.clone();
+        match Self::start_with_stop_channel(config.clone(), disks, stop_channel, endings) {
             Err(StartError::Ended(Ending::AddressChanged)) => {
-                let channel = StopChannel::with_signal_handlers()?;
+                let (stop_channel, endings) = StopChannel::with_signal_handlers()?;
                 if was_asked.load(Ordering::Relaxed) {
                     return Err(StartError::Ended(Ending::Asked));
                 }
-                Self::start_and_retry_on_address_change(config, disks, channel)
+                Self::start_with_retry(config, disks, stop_channel, endings)
             }
             started => started,
         }
@@ -348,10 +350,11 @@ impl Node {
     fn start_with_stop_channel(
         config: NodeConfig,
         disks: &Disks,
-        (ending, endings): (StopChannel, Receiver<Ending>),
+        stop_channel: StopChannel,
+        endings: Receiver<Ending>,
     ) -> Result<Self, StartError> {
         clock::distrust();
-        let config = identity::fill_in_node_id_or_quorum_address(config, &*disks.storage, &ending)?;
+        let config = identity::complete_config(config, &*disks.storage, &stop_channel)?;
         let (publisher, counters) = (Publisher::default(), Arc::<Counters>::default());
         let security = Security::start_reporting(&config, &publisher, &counters.problems)?;
         let monitor = Arc::new(Monitor::new(
@@ -359,11 +362,11 @@ impl Node {
             counters.clone(),
             &security.to_quorum,
         ));
-        let systemd = SystemdNotifier::start(monitor.clone(), ending.owns_process)
+        let systemd = SystemdNotifier::start(monitor.clone(), stop_channel.owns_process)
             .map_err(StartError::Thread)?;
-        let mut listeners = bind_client_listeners(&config, &ending)?;
+        let mut listeners = bind_client_listeners(&config, &stop_channel)?;
         let mut quorum_listener =
-            identity::bind_quorum_listener(&config, &*disks.storage, &ending)?;
+            identity::bind_quorum_listener(&config, &*disks.storage, &stop_channel)?;
         let descriptors = descriptors::create_budget(
             &config,
             &mut listeners,
@@ -378,11 +381,13 @@ impl Node {
         let console = Arc::new(Console::new(&config, monitor.clone(), &security.to_quorum));
         let serve = |http: &Option<_>| {
             http::start(
-                (&config, http.as_ref()),
-                (&monitor, &console),
+                &config,
+                http.as_ref(),
+                &monitor,
+                &console,
                 &security,
                 &descriptors,
-                &ending,
+                &stop_channel,
             )
         };
         let http = [serve(&config.http)?, serve(&config.registry.listener)?];
@@ -398,7 +403,8 @@ impl Node {
                 .map(|dir| dir.segment_files())
                 .collect(),
         );
-        let is_replaced = || identity::has_replaced_disk(&config, &directories, &security, &ending);
+        let is_replaced =
+            || identity::has_replaced_disk(&config, &directories, &security, &stop_channel);
         if let Err(error) = ottla_tiering::check_new_url(&config, &*disks.storage, is_replaced) {
             return Err(directories.abort_start(remote_store_error(&config, &error)));
         }
@@ -413,9 +419,12 @@ impl Node {
             &config,
             disks,
             &directories,
-            (&publisher, &counters),
-            (quorum_listener, monitor.roster(), &security),
-            ending.clone(),
+            &publisher,
+            &counters,
+            quorum_listener,
+            monitor.roster(),
+            &security,
+            stop_channel.clone(),
         );
         let quorum = match quorum {
             Ok(quorum) => quorum,
@@ -439,30 +448,30 @@ impl Node {
             outbound,
         ));
         let registration = broker_registration_command(&config, endpoints, &directories);
-        let side = quorum.controller_server_and_client(&config, &publisher);
+        let controller_access = quorum.controller_access(&config, &publisher);
         let registration = Registration {
-            cluster_id: side.admin.cluster_id.clone(),
+            cluster_id: controller_access.admin.cluster_id.clone(),
             command: registration,
         };
         let broker = Arc::new(Broker::new(
             config.clone(),
             publisher,
-            side.admin,
+            controller_access.admin,
             replicas,
             security.clone(),
         ));
         monitor.joined(broker.clone());
-        let checkups =
-            quorum.start_peer_health_checks(broker.clone(), registration.command.incarnation);
+        let checkups = quorum.start_checkups(broker.clone(), registration.command.incarnation);
         quorum.serve_broker_calls(
-            BrokerCallService::new(side.service, broker.clone()).with_health_checks(checkups),
+            BrokerCallService::new(controller_access.service, broker.clone())
+                .with_checkups(checkups),
         );
         let lifecycle =
-            start_controller_clients(&broker, &quorum, (registration, proposed), ending);
+            start_controller_clients(&broker, &quorum, registration, proposed, stop_channel);
         let session = config.controller.session_timeout;
         let replaced = quorum
             .stored_registrations()
-            .wait_until_reregistered_or_fenced(broker.metadata.clone(), session);
+            .wait_until_superseded(broker.metadata.clone(), session);
         let registered = match lifecycle {
             Some(_) => quorum.block_on_unless_stopped(wait_until_registered(broker.clone())),
             None => quorum.block_on_unless_stopped(controller_role::wait_until_admitted_to_quorum(
@@ -493,16 +502,16 @@ impl Node {
             Ok(fetchers) => fetchers,
             Err(error) => return Err(abort_start(quorum, directories, error)),
         };
-        let services = (
-            ottla_mirror::Mirrors::new(
-                &broker,
-                &monitor.roster(),
-                monitor.mirror_reports(),
-                quorum.cluster_incarnation(),
-            ),
-            ottla_tiering::Service::new(&broker, monitor.roster(), monitor.remote_status()),
+        let mirrors = ottla_mirror::Mirrors::new(
+            &broker,
+            &monitor.roster(),
+            monitor.mirror_reports(),
+            quorum.cluster_incarnation(),
         );
-        let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage, services);
+        let tiering =
+            ottla_tiering::Service::new(&broker, monitor.roster(), monitor.remote_status());
+        let data_plane =
+            DataPlane::start(&broker, &counters.cleaner, &disks.storage, mirrors, tiering);
         let data_plane = match data_plane {
             Ok(data_plane) => data_plane,
             Err(error) => {
@@ -601,7 +610,7 @@ impl Node {
         self.quorum.transfer_leadership(timeout);
     }
 
-    fn stop_without_controlled_shutdown(self) {
+    fn stop_without_handover(self) {
         if let Some(lifecycle) = &self.lifecycle {
             lifecycle.stop(Duration::ZERO);
         }
@@ -618,7 +627,7 @@ impl Node {
         // Stop the quorum before the directories are unlocked, because the Raft log is written to one of them.
         self.quorum.stop();
         self.directories
-            .close_and_mark_clean(BrokerEpoch::to_wire(self.broker.epoch()));
+            .shut_down(BrokerEpoch::to_wire(self.broker.epoch()));
         self.counters.say();
         tracing::info!("stopped");
     }
@@ -660,11 +669,9 @@ fn abort_start(quorum: QuorumThread, directories: Directories, error: StartError
 fn start_controller_clients(
     broker: &Arc<Broker>,
     quorum: &QuorumThread,
-    (registration, proposed): (
-        Registration,
-        tokio::sync::mpsc::UnboundedReceiver<isr_change::IsrProposal>,
-    ),
-    ending: StopChannel,
+    registration: Registration,
+    proposed: tokio::sync::mpsc::UnboundedReceiver<isr_change::IsrProposal>,
+    stop_channel: StopChannel,
 ) -> Option<Lifecycle> {
     let (runtime, channel) = (quorum.runtime(), broker.admin.channel().clone());
     task::spawn_on(
@@ -672,7 +679,7 @@ fn start_controller_clients(
         controller_role::handle_membership_decisions(
             broker.clone(),
             quorum.watch_admission_status(),
-            ending.clone(),
+            stop_channel.clone(),
         ),
     );
     if !broker.config.roles.is_broker {
@@ -688,7 +695,7 @@ fn start_controller_clients(
         assign_replicas::run(broker.clone(), channel.clone()),
     );
     let on_end = Box::new(move |end| {
-        ending.request_stop(match end {
+        stop_channel.request_stop(match end {
             End::Fatal(reason) => Ending::Fatal(reason),
             End::Decommissioned => Ending::Decommissioned,
         });
@@ -798,7 +805,7 @@ fn unspecified_address() -> SocketAddr {
 
 fn bind_client_listeners(
     config: &NodeConfig,
-    ending: &StopChannel,
+    stop_channel: &StopChannel,
 ) -> Result<Vec<Listener>, StartError> {
     let size = |given: Option<u32>| given.and_then(|size| usize::try_from(size).ok());
     let network = &config.network;
@@ -809,21 +816,21 @@ fn bind_client_listeners(
     };
     let listeners = config.listeners.iter();
     listeners
-        .map(|listener| bind_listener(listener, options, ending))
+        .map(|listener| bind_listener(listener, options, stop_channel))
         .collect()
 }
 
 fn bind_listener(
     listener: &ListenerConfig,
     options: SocketOptions,
-    ending: &StopChannel,
+    stop_channel: &StopChannel,
 ) -> Result<Listener, StartError> {
     let host = match listener.host.as_str() {
         "" => "::",
         given => given,
     };
     let setting = format!("listeners={listener}");
-    let address = names::resolve_and_watch_host((host, listener.port), &setting, ending)?;
+    let address = names::resolve_listen_address(host, listener.port, &setting, stop_channel)?;
     Listener::bind(listener.name.clone(), address, options)
         .map_err(|source| StartError::Bind { setting, source })
 }

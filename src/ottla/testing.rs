@@ -289,7 +289,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.running()
-            .for_each(EmbeddedNode::request_stop_without_controlled_shutdown);
+            .for_each(EmbeddedNode::request_stop_without_handover);
         for member in &mut self.members {
             if let Err(error) = member.stop() {
                 tracing::error!(%error, "a node of a test cluster did not stop cleanly");

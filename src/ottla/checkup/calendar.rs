@@ -45,7 +45,7 @@ pub(super) struct Calendar {
     /// The same by the earliest credible clock, at the last comparison or in the last run.
     earliest_origin: Option<WallMillis>,
     /// When the clock last jumped or was disputed.
-    troubled_at: MonoMillis,
+    doubted_at: MonoMillis,
     /// A verdict that stays for [`WAIT`] if the node is alone.
     lasting: Option<Verdict>,
     /// The time of the last run, while the clock that this run began with does not fit it.
@@ -69,7 +69,7 @@ impl Calendar {
             origin,
             system_origin: origin,
             earliest_origin: None,
-            troubled_at: now,
+            doubted_at: now,
             lasting: None,
             unexplained: None,
             jumps: Jumps::default(),
@@ -126,7 +126,7 @@ impl Calendar {
     ) -> Verdict {
         let origin = origin_of(now, system);
         if !agree(std::mem::replace(&mut self.system_origin, origin), origin) {
-            self.troubled_at = now;
+            self.doubted_at = now;
         }
         // A single node that has started with a wrong clock accepts a correction at once, as it would after a restart.
         if self
@@ -156,7 +156,7 @@ impl Calendar {
                 .count()
         };
         if with.len() < half {
-            (self.troubled_at, self.lasting) = (now, Some(Verdict::Disputed));
+            (self.doubted_at, self.lasting) = (now, Some(Verdict::Disputed));
             let times = against.iter().map(|it| it.time);
             let majority = times.clone().find(|it| votes(*it) > half);
             let credible = majority.or_else(|| times.chain(own).min());
@@ -167,7 +167,7 @@ impl Calendar {
             self.believe(now, time);
             return Verdict::Overruled(time);
         }
-        let has_waited = now.since(self.troubled_at) >= WAIT;
+        let has_waited = now.since(self.doubted_at) >= WAIT;
         let is_uncompared = with.is_empty() && !others.is_empty();
         if let Some(before) = own
             && !with.iter().any(|it| it.is_steady)

@@ -29,7 +29,7 @@ const RELAPSE_WITHIN: Duration = Duration::from_mins(30);
 /// The observations of the leader and of the nodes that answer it.
 #[derive(Debug, Default)]
 pub(super) struct Picture {
-    pub(super) by: BTreeMap<BrokerId, Observations>,
+    pub(super) observations: BTreeMap<BrokerId, Observations>,
     pub(super) voters: BTreeSet<BrokerId>,
     /// The voters and the unfenced brokers.
     pub(super) live: BTreeSet<BrokerId>,
@@ -40,13 +40,13 @@ pub(super) type Break = (BrokerId, BrokerId);
 
 impl Picture {
     fn sights_of(&self, node: BrokerId) -> impl Iterator<Item = (BrokerId, &Sight)> + Clone {
-        self.by
+        self.observations
             .iter()
             .filter_map(move |(witness, seen)| Some((*witness, seen.peers.get(&node.get())?)))
     }
 
     fn sights(&self) -> impl Iterator<Item = (Break, &Sight)> {
-        self.by.iter().flat_map(|(witness, seen)| {
+        self.observations.iter().flat_map(|(witness, seen)| {
             seen.peers
                 .iter()
                 .filter_map(|(node, sight)| Some(((*witness, BrokerId::from_wire(*node)?), sight)))
@@ -54,7 +54,7 @@ impl Picture {
     }
 
     pub(super) fn is_heard(&self, node: BrokerId) -> bool {
-        self.by.contains_key(&node) || self.sights_of(node).any(|(_, it)| !it.is_silent)
+        self.observations.contains_key(&node) || self.sights_of(node).any(|(_, it)| !it.is_silent)
     }
 
     /// Whether no node hears this one, and the witnesses are a majority of both the voters and the live nodes.
@@ -89,12 +89,12 @@ impl Picture {
             others.get(others.len() / 2).copied().unwrap_or(0)
         };
         let flushes = self
-            .by
+            .observations
             .iter()
             .filter(|(id, _)| **id != node)
             .filter_map(|(_, it)| it.flush_ms);
         let flushes = self
-            .by
+            .observations
             .get(&node)
             .and_then(|it| Some((it.flush_ms?, flushes.max()?.max(it.best_flush_ms))));
         (is_late(LATE_MS) && is_late(among_others().saturating_mul(factor)))
@@ -139,7 +139,7 @@ impl Picture {
         for node in self
             .live
             .iter()
-            .chain(self.by.keys())
+            .chain(self.observations.keys())
             .filter(|it| self.is_heard(**it) && self.is_slow(**it, is_sidelined(**it)))
         {
             found.entry(*node).or_insert(Ailment::Slow);
@@ -155,7 +155,7 @@ impl Picture {
         is_sick: impl Fn(BrokerId) -> bool,
     ) -> Option<BrokerId> {
         let reach = |voter: BrokerId, nodes: &BTreeSet<BrokerId>, works: fn(&Sight) -> bool| {
-            let peers = &self.by.get(&voter)?.peers;
+            let peers = &self.observations.get(&voter)?.peers;
             let others = nodes
                 .iter()
                 .filter(|it| peers.get(&it.get()).is_some_and(works));
@@ -163,7 +163,7 @@ impl Picture {
         };
         // A node that never calls anybody runs an older release.
         let calls = |it: &BrokerId| {
-            self.by.contains_key(it) || self.sights_of(*it).any(|(_, it)| !it.is_mute)
+            self.observations.contains_key(it) || self.sights_of(*it).any(|(_, it)| !it.is_mute)
         };
         let brokers = brokers.iter().copied().filter(calls).collect_tree();
         let rank = |voter| {
@@ -226,7 +226,7 @@ impl<T: Copy + PartialEq> Lasting<T> {
 
 /// The history of one process, which keeps it from flapping.
 #[derive(Debug)]
-pub(super) struct Chart {
+pub(super) struct AilmentHistory {
     ailment: Lasting<Ailment>,
     unwell_at: MonoMillis,
     stable: Backoff,
@@ -242,7 +242,7 @@ pub(super) struct Symptoms {
     pub(super) sidelined: Option<Ailment>,
 }
 
-impl Chart {
+impl AilmentHistory {
     pub(super) fn new(now: MonoMillis) -> Self {
         Self {
             ailment: Lasting::default(),

@@ -13,7 +13,7 @@ use ottla_storage::time::MonoMillis;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
-use super::diagnosis::{BROKEN_FOR, Break, Chart, Lasting, Picture, Symptoms, suspects};
+use super::diagnosis::{AilmentHistory, BROKEN_FOR, Break, Lasting, Picture, Symptoms, suspects};
 use super::{Checkups, Reporter, live_nodes, voters};
 use crate::config::{agreement, broker_keys};
 use crate::controller::Command;
@@ -30,9 +30,9 @@ const NAMED_LINKS_MAX: usize = 4;
 
 /// What a node remembers while it leads in one term.
 #[derive(Default)]
-struct Reign {
+struct Leadership {
     term: Option<Term>,
-    charts: BTreeMap<(BrokerId, Option<BrokerEpoch>), Chart>,
+    histories: BTreeMap<(BrokerId, Option<BrokerEpoch>), AilmentHistory>,
     successor: Lasting<BrokerId>,
     broken_links: [Lasting<()>; 2],
     /// The last command about each node, the metadata that it was sent for, and the task that waits for it.
@@ -42,51 +42,52 @@ struct Reign {
 }
 
 pub(super) async fn run(checkups: Arc<Checkups>) {
-    let (mut reporter, mut reign) = (Reporter::new(&checkups.broker), Reign::default());
+    let (mut reporter, mut leadership) = (Reporter::new(&checkups.broker), Leadership::default());
     let mut pause_end = Instant::now();
     loop {
-        checkups.news.notified().await;
+        checkups.diagnosis_due.notified().await;
         if Instant::now() < pause_end {
             sleep_until(pause_end).await;
         }
         let own = checkups.leads().then(|| checkups.observations());
         let Some(own) = own.filter(|it| !it.peers.is_empty()) else {
-            reign = Reign::default();
+            leadership = Leadership::default();
             reporter.replace(Vec::new());
             continue;
         };
         let (metrics, image) = (checkups.raft.metrics(), checkups.broker.metadata.image());
         // A node can win the election that it has called for its successor. It must try again before the brokers' sessions end.
-        if reign.term != Some(metrics.term) {
-            reign = Reign {
+        if leadership.term != Some(metrics.term) {
+            leadership = Leadership {
                 term: Some(metrics.term),
-                ..Reign::default()
+                ..Leadership::default()
             };
         }
-        let mut by = BTreeMap::from([(checkups.broker.id, own)]);
-        by.extend(
+        let mut observations = BTreeMap::from([(checkups.broker.id, own)]);
+        observations.extend(
             checkups
                 .links()
                 .reports()
                 .filter_map(|(id, it)| Some((id, it.observations.clone()?))),
         );
         let picture = Picture {
-            by,
+            observations,
             voters: voters(&metrics),
             live: live_nodes(&metrics, &image),
         };
         let now = checkups.links().awake();
-        let slow = reign.treat(&checkups, now, &picture, &image);
-        reign.record_syncs(&checkups, &picture, &image);
-        reign.hand_over(&checkups, now, (&picture, &image), &slow);
-        reporter.replace(reign.problems(now, (&picture, &image), &slow));
-        pause_end = Instant::now() + PAUSE_PER_NODE * u32::try_from(picture.by.len()).unwrap_or(1);
+        let slow = leadership.instruct_controller(&checkups, now, &picture, &image);
+        leadership.record_syncs(&checkups, &picture, &image);
+        leadership.hand_over(&checkups, now, &picture, &image, &slow);
+        reporter.replace(leadership.problems(now, &picture, &image, &slow));
+        pause_end = Instant::now()
+            + PAUSE_PER_NODE * u32::try_from(picture.observations.len()).unwrap_or(1);
     }
 }
 
-impl Reign {
+impl Leadership {
     /// Tells the controller what has to change, and returns the nodes that are slow.
-    fn treat(
+    fn instruct_controller(
         &mut self,
         checkups: &Checkups,
         now: MonoMillis,
@@ -105,27 +106,31 @@ impl Reign {
             .brokers()
             .iter()
             .map(|it| it.id)
-            .chain(picture.by.keys().copied())
+            .chain(picture.observations.keys().copied())
             .chain(picture.live.clone())
             .collect_tree();
-        let (mut charts, mut slow) = (std::mem::take(&mut self.charts), BTreeSet::new());
+        let (mut histories, mut slow) = (std::mem::take(&mut self.histories), BTreeSet::new());
         self.sent.retain(|id, _| nodes.contains(id));
         for id in nodes {
             let (broker, sidelined) = (image.brokers().find(id), image.ailment(id));
             let key = (id, broker.map(|it| it.epoch));
-            let chart = self
-                .charts
-                .entry(key)
-                .or_insert_with(|| charts.remove(&key).unwrap_or_else(|| Chart::new(now)));
+            let history = self.histories.entry(key).or_insert_with(|| {
+                histories
+                    .remove(&key)
+                    .unwrap_or_else(|| AilmentHistory::new(now))
+            });
             let symptoms = Symptoms {
                 ailment: ailments.get(&id).copied(),
                 is_heard: picture.is_heard(id),
                 sidelined,
             };
-            let ailment = chart.note(now, symptoms, patience);
+            let ailment = history.note(now, symptoms, patience);
             slow.extend((ailment == Some(Ailment::Slow)).then_some(id));
             let ailment = ailment.filter(|_| may_sideline);
-            let settings = picture.by.get(&id).and_then(|it| it.settings.clone());
+            let settings = picture
+                .observations
+                .get(&id)
+                .and_then(|it| it.settings.clone());
             let settings = settings.filter(|new| {
                 image.has_node(id) && image.declared_settings().all(|it| it != (id, new))
             });
@@ -141,7 +146,7 @@ impl Reign {
                 _ => continue,
             };
             let is_recorded = matches!(checkup, Checkup::Health(..)) && ailment == sidelined;
-            self.send(checkups, (id, checkup), image, is_recorded);
+            self.send(checkups, id, checkup, image, is_recorded);
         }
         slow
     }
@@ -149,7 +154,8 @@ impl Reign {
     fn send(
         &mut self,
         checkups: &Checkups,
-        (id, checkup): (BrokerId, Checkup),
+        id: BrokerId,
+        checkup: Checkup,
         image: &MetadataImage,
         is_recorded: bool,
     ) {
@@ -183,7 +189,7 @@ impl Reign {
     fn record_syncs(&mut self, checkups: &Checkups, picture: &Picture, image: &MetadataImage) {
         let version = image.version();
         let reports = picture
-            .by
+            .observations
             .iter()
             .filter(|(_, it)| it.synced_in == Some(version.0));
         let brokers: Vec<_> = reports.map(|(id, _)| *id).collect();
@@ -207,7 +213,8 @@ impl Reign {
         &mut self,
         checkups: &Checkups,
         now: MonoMillis,
-        (picture, image): (&Picture, &MetadataImage),
+        picture: &Picture,
+        image: &MetadataImage,
         slow: &BTreeSet<BrokerId>,
     ) {
         let brokers = image.brokers().iter().map(|it| it.id).collect_tree();
@@ -237,7 +244,8 @@ impl Reign {
     fn problems(
         &mut self,
         now: MonoMillis,
-        (picture, image): (&Picture, &MetadataImage),
+        picture: &Picture,
+        image: &MetadataImage,
         slow: &BTreeSet<BrokerId>,
     ) -> Vec<Problem> {
         let about = |code, id: BrokerId, state: &str| {
@@ -248,7 +256,7 @@ impl Reign {
             .map(|id| about(Code::NodeSlow, *id, "is far slower than the other nodes"))
             .collect();
         // Such a broker is fenced, so no operator's command asks it for its own problems.
-        for (id, seen) in &picture.by {
+        for (id, seen) in &picture.observations {
             if seen.is_forked {
                 found.push(about(
                     Code::MetadataForked,

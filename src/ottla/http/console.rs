@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::admission::Lane;
 use super::guard::{Client, Guard, TOO_EARLY};
-use super::intake::{Intake, Rejection};
+use super::intake::{Intake, IntakeError};
 use super::routes::{Page, Response, TEXT, header_contains, response};
 use super::sessions::Sessions;
 use crate::config::{ConsoleMode, Secret};
@@ -41,9 +41,9 @@ const HEADERS: [(&str, &str); 4] = [
 /// A status and what to tell the user.
 type Refusal = (StatusCode, String);
 
-impl From<Rejection> for Refusal {
-    fn from(rejection: Rejection) -> Self {
-        (rejection.status(), rejection.to_string())
+impl From<IntakeError> for Refusal {
+    fn from(error: IntakeError) -> Self {
+        (error.status(), error.to_string())
     }
 }
 

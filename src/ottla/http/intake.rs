@@ -1,7 +1,7 @@
 //! How a route takes a place in the listener's queue, and reads the body of its request.
 //!
 //! A route calls [`Intake::enter`] before it waits for anything, which includes a login. It calls [`Intake::read_body`] only once
-//! the client is known to be allowed. It answers a [`Rejection`] in its own format, and the listener does the rest: it adds
+//! the client is known to be allowed. It answers an [`IntakeError`] in its own format, and the listener does the rest: it adds
 //! `Retry-After`, discards an unread body, and frees the place.
 
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ pub(super) const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1"
 
 /// Why a request was not carried out. It has had no effect.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Rejection {
+pub(super) enum IntakeError {
     #[error(
         "the node is busy, because {0}: nothing was done, so send the request again in a second"
     )]
@@ -39,7 +39,7 @@ pub(super) enum Rejection {
     Broken(hyper::Error),
 }
 
-impl Rejection {
+impl IntakeError {
     pub(super) fn status(&self) -> StatusCode {
         match self {
             Self::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -91,7 +91,7 @@ impl<'a> Intake<'a> {
     }
 
     /// Takes a place in the queue. From now on the connection is not displaced.
-    pub(super) async fn enter(&mut self, lane: Lane) -> Result<(), Rejection> {
+    pub(super) async fn enter(&mut self, lane: Lane) -> Result<(), IntakeError> {
         self.hold(Place {
             lane,
             body_bytes: 0,
@@ -104,21 +104,21 @@ impl<'a> Intake<'a> {
         &mut self,
         lane: Lane,
         bytes_max: usize,
-    ) -> Result<Bytes, Rejection> {
+    ) -> Result<Bytes, IntakeError> {
         let reading = self.collect(lane, bytes_max);
         let read = tokio::time::timeout(BODY_WITHIN, reading).await;
         read.unwrap_or_else(|_| {
             self.progress = Progress::Failed;
-            Err(Rejection::TooSlow)
+            Err(IntakeError::TooSlow)
         })
     }
 
-    async fn collect(&mut self, lane: Lane, bytes_max: usize) -> Result<Bytes, Rejection> {
+    async fn collect(&mut self, lane: Lane, bytes_max: usize) -> Result<Bytes, IntakeError> {
         let mut bytes = Vec::new();
         // A declared length is judged before the client is invited to send the body.
         let declared = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
         self.reserve(&mut bytes, declared, lane, bytes_max).await?;
-        while let Some(chunk) = self.next_chunk().await.map_err(Rejection::Broken)? {
+        while let Some(chunk) = self.next_chunk().await.map_err(IntakeError::Broken)? {
             self.reserve(&mut bytes, chunk.len(), lane, bytes_max)
                 .await?;
             bytes.extend_from_slice(&chunk);
@@ -133,10 +133,10 @@ impl<'a> Intake<'a> {
         more: usize,
         lane: Lane,
         bytes_max: usize,
-    ) -> Result<(), Rejection> {
+    ) -> Result<(), IntakeError> {
         let needed = bytes.len().saturating_add(more);
         if needed > bytes_max {
-            return Err(Rejection::TooLarge(bytes_max));
+            return Err(IntakeError::TooLarge(bytes_max));
         }
         if needed > bytes.capacity() {
             let body_bytes = (2 * bytes.capacity()).clamp(needed, bytes_max);
@@ -146,13 +146,13 @@ impl<'a> Intake<'a> {
         Ok(())
     }
 
-    async fn hold(&mut self, place: Place) -> Result<(), Rejection> {
+    async fn hold(&mut self, place: Place) -> Result<(), IntakeError> {
         self.seat.hold(place).await.map_err(|full| {
             self.was_busy = true;
             if full != Full::Stopping {
                 tracing::warn!(peer = %self.peer, queue = ?place.lane, "the HTTP listener has no room for a request: {full}");
             }
-            Rejection::Busy(full)
+            IntakeError::Busy(full)
         })
     }
 

@@ -2,7 +2,7 @@
 //!
 //! - The records take the broker's Produce handler in their user's name, so the rules of the Kafka port apply to them (A1).
 //! - A record gets an offset only after `acks=all`, and "not written" is said only if that is certain. See [`verdict`].
-//! - Large bodies and all schemas are handled by [`workers`], so that they delay no probe.
+//! - Large bodies and all schemas are handled by [`thread_pool`], so that they delay no probe.
 
 mod access;
 mod answer;
@@ -16,8 +16,8 @@ mod progress;
 mod refusal;
 mod schemas;
 mod target;
+mod thread_pool;
 mod verdict;
-mod workers;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::admission::Lane;
 use super::guard::{CHALLENGE, Client, Guard, TOO_EARLY};
-use super::intake::{Intake, Rejection};
+use super::intake::{Intake, IntakeError};
 use super::routes::{Page, Response, response};
 use crate::broker::Broker;
 use crate::broker::apply::topic_config;
@@ -62,8 +62,8 @@ use pool::{Destination, Load};
 use refusal::{Code, Refusal};
 use schemas::{Question, Schemas};
 use target::{Body, Embedded, Head, Target};
+use thread_pool::ThreadPool;
 use verdict::PATIENCE;
-use workers::Workers;
 
 pub(super) use target::is_own_path;
 
@@ -79,7 +79,7 @@ pub(super) struct ProduceRoutes {
     /// Each request in progress holds a reference to one of these.
     carriers: Mutex<Vec<(Arc<Carriers>, Destination)>>,
     schemas: Schemas,
-    workers: Workers,
+    thread_pool: ThreadPool,
     room: Room,
 }
 
@@ -108,7 +108,7 @@ impl ProduceRoutes {
             console,
             carriers: Mutex::default(),
             schemas: Schemas::new(memory_bytes),
-            workers: Workers::new(),
+            thread_pool: ThreadPool::new(),
             room: Room::new(memory_bytes),
         }
     }
@@ -131,7 +131,7 @@ impl ProduceRoutes {
             };
             let measured = payload.clone();
             let measure = move || measured.measure(bytes_max);
-            let extent = self.workers.run(payload.is_quick(), measure).await?;
+            let extent = self.thread_pool.run(payload.is_quick(), measure).await?;
             room = self.room.take(extent).await?;
             self.write(&admitted, payload, extent).await
         };
@@ -232,7 +232,7 @@ impl ProduceRoutes {
         let is_small = payload.is_quick();
         let target = admitted.target.clone();
         let parse = move || Content::parse(&target, &payload.decompress(extent)?);
-        let content = self.workers.run(is_small, parse).await?;
+        let content = self.thread_pool.run(is_small, parse).await?;
         let existing = existing_topic(admitted.broker, &admitted.target.topic);
         admitted.check_partitions(&content, existing.as_deref())?;
         self.rehearse(admitted, client, &content, body_size, existing.is_none())
@@ -244,7 +244,7 @@ impl ProduceRoutes {
             if let Some(question) = named.and_then(|named| admitted.question(side, named)) {
                 *encoder = Some(
                     self.schemas
-                        .encoder(question, client, &self.workers)
+                        .encoder(question, client, &self.thread_pool)
                         .await?,
                 );
             }
@@ -267,7 +267,7 @@ impl ProduceRoutes {
         };
         Ok(Prepared {
             topic,
-            batches: self.workers.run(is_quick, pack).await?,
+            batches: self.thread_pool.run(is_quick, pack).await?,
             key_schema,
             value_schema,
         })
@@ -295,12 +295,15 @@ impl ProduceRoutes {
             else {
                 continue;
             };
-            *encoder = self.schemas.draft(&question, client, &self.workers).await?;
+            *encoder = self
+                .schemas
+                .draft(&question, client, &self.thread_pool)
+                .await?;
             has_effects |= encoder.is_some();
             if encoder.is_none() {
                 *encoder = Some(
                     self.schemas
-                        .encoder(question, client, &self.workers)
+                        .encoder(question, client, &self.thread_pool)
                         .await?,
                 );
             }
@@ -318,7 +321,7 @@ impl ProduceRoutes {
                 body_size,
             )
         };
-        self.workers.run(false, encode).await
+        self.thread_pool.run(false, encode).await
     }
 
     fn layout(broker: &Broker, topic: &TopicImage) -> Layout {
@@ -483,11 +486,11 @@ async fn find_topic(
     let may_appear =
         broker.config.broker.auto_create_topics && !is_internal(name) && name != REGISTRY_TOPIC;
     loop {
-        let asked = Topics::Named {
+        let wanted = Topics::Named {
             names: std::slice::from_ref(name),
             may_create: true,
         };
-        let metadata = client.clone().metadata(asked).await;
+        let metadata = client.clone().metadata(wanted).await;
         if let Some(topic) = find() {
             return Ok(topic);
         }
@@ -506,18 +509,18 @@ async fn find_topic(
     }
 }
 
-impl From<Rejection> for Refusal {
-    fn from(rejection: Rejection) -> Self {
-        let code = match rejection {
-            Rejection::Busy(full) => {
+impl From<IntakeError> for Refusal {
+    fn from(error: IntakeError) -> Self {
+        let code = match error {
+            IntakeError::Busy(full) => {
                 return Code::Unavailable.because(format!(
                     "Nothing was written: the node is busy, because {full}. Send the request again in a second."
                 ));
             }
-            Rejection::TooLarge(_) => Code::TooLarge,
-            Rejection::TooSlow | Rejection::Broken(_) => Code::BadRequest,
+            IntakeError::TooLarge(_) => Code::TooLarge,
+            IntakeError::TooSlow | IntakeError::Broken(_) => Code::BadRequest,
         };
-        code.because(format!("Nothing was written: {rejection}."))
+        code.because(format!("Nothing was written: {error}."))
     }
 }
 

@@ -7,7 +7,7 @@ use ottla_registry::{BODY_BYTES_MAX, Code, Refusal, Reply, is_registry_path};
 
 use super::admission::Lane;
 use super::guard::{CHALLENGE, Client, Guard};
-use super::intake::{Intake, RETRY_AFTER_SECONDS, Rejection};
+use super::intake::{Intake, IntakeError, RETRY_AFTER_SECONDS};
 use super::routes::{Response, header_contains, response};
 use crate::broker::registry::{Origin, RestRequest};
 use crate::config::registry::AnonymousAccess;
@@ -51,14 +51,14 @@ pub(super) fn respond(request: &Parts, reply: Reply) -> Response {
     response
 }
 
-impl From<Rejection> for Refusal {
-    fn from(rejection: Rejection) -> Self {
-        let code = match rejection {
-            Rejection::Busy(_) => Code::Unavailable,
-            Rejection::TooLarge(_) => Code::TooLarge,
-            Rejection::TooSlow | Rejection::Broken(_) => Code::BadRequest,
+impl From<IntakeError> for Refusal {
+    fn from(error: IntakeError) -> Self {
+        let code = match error {
+            IntakeError::Busy(_) => Code::Unavailable,
+            IntakeError::TooLarge(_) => Code::TooLarge,
+            IntakeError::TooSlow | IntakeError::Broken(_) => Code::BadRequest,
         };
-        code.because(format!("The call was refused: {rejection}."))
+        code.because(format!("The call was refused: {error}."))
     }
 }
 

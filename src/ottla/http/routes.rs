@@ -147,7 +147,7 @@ impl Routes {
             Ok(()) => self.guard.judge(&request.headers, client, kind).await,
             // Its login would only have added the reasons.
             Err(_) if is_open_probe => Verdict::StatusOnly,
-            Err(rejection) => return text(rejection.status(), &rejection.to_string()),
+            Err(error) => return text(error.status(), &error.to_string()),
         };
         let has_reasons = match verdict {
             Verdict::Allowed => true,

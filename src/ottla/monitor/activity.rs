@@ -191,7 +191,7 @@ impl Monitor {
                 bytes,
                 remote_bytes: remote.map(|log| log.bytes),
                 total_bytes: remote
-                    .map(|log| size_of_both_tiers(broker, replica, log, extent.end, bytes)),
+                    .map(|log| size_with_remote_log(broker, replica, log, extent.end, bytes)),
                 offsets: extent.high_watermark.since(extent.start).unwrap_or(0),
                 unreadable: usize::from(size.is_none()),
                 ..row
@@ -199,7 +199,7 @@ impl Monitor {
             readings.push((key, replica.traffic().counts(), row));
         };
         let sizes = logs::for_each_log(broker, &self.closed_sizes.load_full(), visit);
-        // The walk above skips the logs that are offline, or whose disk does not answer.
+        // The pass above skips the logs that are offline, or whose disk does not answer.
         for replica in broker.replicas.all() {
             if broker.replicas.extent(&replica, &image).is_none() {
                 let row = led(&replica).map(|row| LogRow {
@@ -240,7 +240,7 @@ impl Monitor {
 }
 
 /// Counts each record of a tiered partition once. `end` and `local_bytes` describe the local log.
-pub(super) fn size_of_both_tiers(
+pub(super) fn size_with_remote_log(
     broker: &Broker,
     replica: &Replica,
     remote: &RemoteLog,
@@ -254,7 +254,7 @@ pub(super) fn size_of_both_tiers(
         View::Led(led) if home.is_some_and(|dir| broker.replicas.answers(dir)) => {
             remote.bytes.saturating_add(led.log.size_from(uploaded))
         }
-        // The overlap of the tiers is unknown until the first round of uploads opens the log.
+        // The overlap of the local and the remote log is unknown until the first round of uploads opens the log.
         _ => remote.bytes.max(local_bytes),
     }
 }

@@ -13,10 +13,10 @@ use crate::clock;
 
 /// `started` is when this process started.
 pub(super) fn of_node(page: &mut Page, broker: &Broker, started: WallMillis) {
-    let troubled = broker.troubled_replicas();
-    let conditions = || troubled.iter().filter_map(|one| one.condition.as_ref());
+    let damaged = broker.troubled_replicas();
+    let conditions = || damaged.iter().filter_map(|one| one.condition.as_ref());
     let conflicts = conditions().filter(|it| it.conflict.is_some()).count();
-    page.set(Metric::DamagedReplicas, troubled.len());
+    page.set(Metric::DamagedReplicas, damaged.len());
     page.set(Metric::ConflictingReplicas, conflicts);
     page.set(
         Metric::MissingOffsets,
@@ -24,7 +24,7 @@ pub(super) fn of_node(page: &mut Page, broker: &Broker, started: WallMillis) {
     );
     page.set(
         Metric::LostOffsets,
-        count(troubled.iter().flat_map(|one| &one.lost)),
+        count(damaged.iter().flat_map(|one| &one.lost)),
     );
 
     let scrub = broker.scrub_status();

@@ -103,7 +103,7 @@ impl Monitor {
             .broker
             .get()
             .filter(|_| health.phase == Phase::Serving)
-            .map(|broker| check(broker).and_then(|()| self.check_own_name()))
+            .map(|broker| check_broker(broker).and_then(|()| self.check_own_name()))
         {
             Some(Ok(())) => health,
             Some(Err(status)) => Health {
@@ -154,7 +154,7 @@ impl Monitor {
     }
 }
 
-fn check(broker: &Broker) -> Result<(), String> {
+fn check_broker(broker: &Broker) -> Result<(), String> {
     let image = broker.metadata.image();
     let own = image.brokers().find(broker.id);
     if broker.config.roles.is_broker

@@ -86,7 +86,7 @@ pub(super) async fn of_groups(
     for round in rounds(&selected) {
         let first = measurement.groups.len();
         measurement.survey(round).await;
-        measurement.ask_leaders(first);
+        measurement.request_backlogs(first);
         counting.begin(broker, &measurement.groups, first);
     }
     let mut late = measurement.collect_backlogs().await;
@@ -122,9 +122,9 @@ impl Measurement<'_> {
     async fn select(&mut self) -> Vec<Candidate> {
         let coordinators = &self.broker.coordinators;
         let led = coordinators.led(&self.image).into_iter();
-        let asked: Vec<_> = led.map(|it| coordinators.ask(it, TakeCensus)).collect();
+        let requests: Vec<_> = led.map(|it| coordinators.ask(it, TakeCensus)).collect();
         let mut candidates = Vec::new();
-        for pending in asked {
+        for pending in requests {
             let answer = timeout_at(self.deadline, pending.answer()).await;
             self.coverage.is_census_late |= answer.is_err();
             let Ok(Ok(census)) = answer else {
@@ -157,11 +157,11 @@ impl Measurement<'_> {
                 ids.push(group.clone());
             }
         }
-        let asked: Vec<_> = by_partition
+        let requests: Vec<_> = by_partition
             .into_iter()
             .map(|(partition, ids)| (ids.len(), coordinators.ask(partition, SurveyGroups(ids))))
             .collect();
-        for (group_count, pending) in asked {
+        for (group_count, pending) in requests {
             match timeout_at(self.deadline, pending.answer()).await {
                 Ok(Ok(found)) => self.groups.extend(found.into_iter().map(GroupLag::unknown)),
                 Ok(Err(_)) | Err(_) => self.coverage.unsurveyed_groups += group_count,
@@ -170,22 +170,22 @@ impl Measurement<'_> {
     }
 
     /// Starts the lookups for the groups from index `first` on.
-    fn ask_leaders(&mut self, first: usize) {
+    fn request_backlogs(&mut self, first: usize) {
         let mut by_leader = BTreeMap::<BrokerId, Vec<_>>::new();
         for (group, lag) in self.groups.iter().enumerate().skip(first) {
             for (at, (of, offset)) in lag.group.offsets.iter().enumerate() {
                 if let Some((leader, position)) = locate(&self.image, of, *offset) {
-                    let asked = by_leader.entry(leader).or_default();
-                    asked.push((position, (group, at)));
+                    let lookups = by_leader.entry(leader).or_default();
+                    lookups.push((position, (group, at)));
                 }
             }
         }
-        for (leader, asked) in by_leader {
-            for chunk in asked.chunks(POSITIONS_MAX) {
+        for (leader, lookups) in by_leader {
+            for chunk in lookups.chunks(POSITIONS_MAX) {
                 let (positions, places): (Vec<_>, Vec<_>) = chunk.iter().copied().unzip();
                 let key = self.unanswered.len();
                 self.unanswered.insert(key, places);
-                let call = ask(
+                let call = fetch_backlogs(
                     self.broker.clone(),
                     self.carriers.clone(),
                     leader,
@@ -230,7 +230,7 @@ fn locate(image: &MetadataImage, of: &TopicPartition, offset: i64) -> Option<(Br
     ))
 }
 
-async fn ask(
+async fn fetch_backlogs(
     broker: Arc<Broker>,
     carriers: Carriers,
     leader: BrokerId,

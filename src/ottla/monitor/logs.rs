@@ -47,7 +47,7 @@ pub(super) fn of_partitions(page: &mut Page, broker: &Broker, known: &ClosedSize
     })
 }
 
-/// Visits each replica with the offsets of both tiers and the bytes of its local log. Returns what the next call should know.
+/// Visits each replica with the offsets of its whole log, remote and local, and the bytes of its local log. Returns what the next call should know.
 pub(super) fn for_each_log(
     broker: &Broker,
     known: &ClosedSizes,

@@ -33,7 +33,7 @@ const FIGURES: [(Metric, Figure); 8] = [
     (Metric::ShareIncomplete, |it| it.incomplete_letters),
 ];
 
-/// Each share group takes a call of its own. Calls beyond these wait for their turn, and are not made after the deadline.
+/// Each share group takes a call of its own. Calls beyond these wait for a permit, and are not made after the deadline.
 const CALLS_MAX: usize = 128;
 
 /// The calls for the share groups of one measurement.
@@ -41,7 +41,7 @@ pub(super) struct Counting {
     /// Each call returns the index of its group and the description.
     calls: JoinSet<(usize, Option<Vec<Topic<'static>>>)>,
     unanswered: BTreeSet<usize>,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl Default for Counting {
@@ -49,7 +49,7 @@ impl Default for Counting {
         Self {
             calls: JoinSet::new(),
             unanswered: BTreeSet::new(),
-            turns: Arc::new(Semaphore::new(CALLS_MAX)),
+            permits: Arc::new(Semaphore::new(CALLS_MAX)),
         }
     }
 }
@@ -61,11 +61,11 @@ impl Counting {
         for (at, lag) in added.filter(|(_, lag)| lag.group.listed.kind == "share") {
             let broker = Arc::clone(broker);
             let name = lag.group.listed.group.to_string();
-            let turn = Arc::clone(&self.turns).acquire_owned();
+            let permit = Arc::clone(&self.permits).acquire_owned();
             self.unanswered.insert(at);
             self.calls.spawn(async move {
-                match turn.await {
-                    Ok(_turn) => (at, broker.share_group_offsets(name).await),
+                match permit.await {
+                    Ok(_permit) => (at, broker.share_group_offsets(name).await),
                     Err(_) => (at, None),
                 }
             });
@@ -92,7 +92,7 @@ impl Counting {
                 apply(&mut groups[at], &topics);
             }
         }
-        self.turns.close();
+        self.permits.close();
         self.calls.detach_all();
         self.unanswered
     }

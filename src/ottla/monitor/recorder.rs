@@ -43,11 +43,11 @@ pub(super) struct Recorder {
 
 impl Recorder {
     pub(super) fn read(&self, query: &Query, sees_lag: &dyn Fn(&str, &str) -> bool) -> Vec<Entry> {
-        self.snapshot()
+        self.current_chronicle()
             .map_or_else(Vec::new, |it| it.read(query, sees_lag))
     }
 
-    fn snapshot(&self) -> Option<Arc<Chronicle>> {
+    fn current_chronicle(&self) -> Option<Arc<Chronicle>> {
         self.chronicle.lock().clone()
     }
 
@@ -79,7 +79,7 @@ impl Recorder {
 
     fn save(&self, broker: &Broker) {
         let _saving = self.saving.lock();
-        if let Some(chronicle) = self.snapshot() {
+        if let Some(chronicle) = self.current_chronicle() {
             file::save(broker, &chronicle);
         }
     }

@@ -122,7 +122,7 @@ pub(super) fn write(
         now.connections
             .insert(name.clone(), [accepted, accepted.saturating_sub(open)]);
     }
-    as_in_kafka(page, &now, window.advance(&now));
+    write_kafka_gauges(page, &now, window.advance(&now));
 }
 
 fn of_api(page: &mut Page, api: &str, stats: &RequestStats) {
@@ -136,7 +136,7 @@ fn of_api(page: &mut Page, api: &str, stats: &RequestStats) {
     page.add(Metric::ResponseBytes, &[&api], stats.response_bytes);
 }
 
-fn as_in_kafka(page: &mut Page, now: &Reading, then: &Reading) {
+fn write_kafka_gauges(page: &mut Page, now: &Reading, then: &Reading) {
     for (api, stats) in &now.requests {
         page.add(Metric::KafkaRequests, &[api], stats.total.count());
         let earlier = then.requests.get(api).copied().unwrap_or_default();

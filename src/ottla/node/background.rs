@@ -27,7 +27,8 @@ impl BackgroundJobs {
     pub(super) fn start(
         broker: &Arc<Broker>,
         fs: &Arc<dyn Fs>,
-        services: (Mirrors, ottla_tiering::Service),
+        mirrors: Mirrors,
+        tiering: ottla_tiering::Service,
     ) -> io::Result<Self> {
         let problems = broker.problem_list();
         let (mut awaited_jobs, mut detached_jobs) = (Runner::new(problems), Runner::new(problems));
@@ -53,7 +54,7 @@ impl BackgroundJobs {
         })?;
         let own = broker.clone();
         detached_jobs.start("supervisor", Needs::Timers, || {
-            run_housekeeping_and_on_demand_services(own, services)
+            run_supervisor(own, mirrors, tiering)
         })?;
         Ok(Self {
             awaited_jobs,
@@ -80,9 +81,10 @@ async fn run_replica_maintenance(broker: Arc<Broker>) {
 
 /// Watches for problems, runs the background work of share groups and the schema registry, and returns free memory to the system. Starts
 /// mirroring and tiering once they are needed.
-async fn run_housekeeping_and_on_demand_services(
+async fn run_supervisor(
     broker: Arc<Broker>,
-    (mut mirrors, mut tiering): (Mirrors, ottla_tiering::Service),
+    mut mirrors: Mirrors,
+    mut tiering: ottla_tiering::Service,
 ) {
     let runner = || Runner::new(broker.problem_list());
     let run_mirrors = async {

@@ -46,7 +46,7 @@ pub(super) async fn wait_until_admitted_to_quorum(
 pub(super) async fn handle_membership_decisions(
     broker: Arc<Broker>,
     mut admission: watch::Receiver<AdmissionStatus>,
-    endings: StopChannel,
+    stop_channel: StopChannel,
 ) {
     admission.mark_changed();
     while admission.changed().await.is_ok() {
@@ -55,9 +55,9 @@ pub(super) async fn handle_membership_decisions(
                 broker.heard_controller(sent);
             }
             AdmissionStatus::Duplicate(ref reason) => {
-                endings.request_stop(Ending::Fatal(reason.clone()));
+                stop_channel.request_stop(Ending::Fatal(reason.clone()));
             }
-            AdmissionStatus::Decommissioned => endings.request_stop(Ending::Decommissioned),
+            AdmissionStatus::Decommissioned => stop_channel.request_stop(Ending::Decommissioned),
             AdmissionStatus::Granted(..) | AdmissionStatus::Pending => {}
         }
     }
@@ -75,8 +75,9 @@ pub(super) struct QuorumRelayClient {
 
 impl Peers for QuorumRelayClient {
     fn call(&self, address: (String, u16), _: ApiKey, encode: Encode) -> Called {
+        let (host, port) = address;
         // Use a separate task, so that a cancelled caller cannot leave a partial frame on the connection.
-        let task = self.runtime.spawn(self.clone().relay(address, encode));
+        let task = self.runtime.spawn(self.clone().relay(host, port, encode));
         Box::pin(async {
             Ok(task
                 .await
@@ -87,7 +88,7 @@ impl Peers for QuorumRelayClient {
 }
 
 impl QuorumRelayClient {
-    async fn relay(self, (host, port): (String, u16), encode: Encode) -> Result<Vec<u8>, String> {
+    async fn relay(self, host: String, port: u16, encode: Encode) -> Result<Vec<u8>, String> {
         let image = self.metadata.image();
         let endpoints = image
             .brokers()

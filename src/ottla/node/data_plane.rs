@@ -1,4 +1,4 @@
-//! The data plane of a node: the partition replicas, and the network threads (*data cores*) that serve clients.
+//! The data plane of a node: the partition replicas, and the *data cores*, the threads that serve clients.
 //!
 //! - A dedicated thread applies metadata changes to the replicas in order, so that this work blocks neither a data core nor the quorum. The
 //!   same thread applies dynamic settings.
@@ -60,18 +60,20 @@ impl DataPlane {
     /// Starts the replicas, the coordinators and the background jobs. Clients are not served yet.
     pub(super) fn start(
         broker: &Arc<Broker>,
-        cleaned: &Arc<CleanerCounters>,
+        cleaner_counters: &Arc<CleanerCounters>,
         fs: &Arc<dyn Fs>,
-        services: (Mirrors, ottla_tiering::Service),
+        mirrors: Mirrors,
+        tiering: ottla_tiering::Service,
     ) -> Result<Self, StartError> {
         apply::set_strays_aside(broker.here(), &broker.metadata.image());
         broker.replicas.recover().map_err(StartError::Thread)?;
         broker.coordinators.start().map_err(StartError::Thread)?;
         broker.transactions.start().map_err(StartError::Thread)?;
-        let background = BackgroundJobs::start(broker, fs, services).map_err(StartError::Thread)?;
+        let background =
+            BackgroundJobs::start(broker, fs, mirrors, tiering).map_err(StartError::Thread)?;
         let mut settings = broker.live.subscribe();
         let now = settings.borrow_and_update().clone();
-        let cleaner = Cleaner::start(broker, &now, cleaned).map_err(StartError::Thread)?;
+        let cleaner = Cleaner::start(broker, &now, cleaner_counters).map_err(StartError::Thread)?;
         let quota = Arc::new(ConnectionQuota::new(0, 0));
         quota.set(connection_rules::build_rules(
             &now,
@@ -82,7 +84,7 @@ impl DataPlane {
         let follow = async move || {
             tokio::select! {
                 () = apply::run(own.clone(), changes) => {}
-                () = restart_cleaner_on_config_change((settings, now), cleaning, own.problem_list()) => {}
+                () = follow_cleaner_settings(settings, now, cleaning, own.problem_list()) => {}
                 () = connection_rules::keep_rules_updated(own.clone(), connections) => {}
             }
         };
@@ -90,10 +92,10 @@ impl DataPlane {
         metadata_applier
             .start("apply", Needs::Timers, follow)
             .map_err(StartError::Thread)?;
-        let asked = broker.clone();
+        let broker_for_mover = broker.clone();
         let directory_mover = broker
             .replicas
-            .start_directory_moves(move || asked.has_controller());
+            .start_directory_moves(move || broker_for_mover.has_controller());
         Ok(Self {
             broker: broker.clone(),
             cleaner,
@@ -153,8 +155,9 @@ impl DataPlane {
 }
 
 /// Restarts the log cleaner whenever its dynamic settings change.
-async fn restart_cleaner_on_config_change(
-    (mut settings, mut now): (watch::Receiver<LiveConfig>, LiveConfig),
+async fn follow_cleaner_settings(
+    mut settings: watch::Receiver<LiveConfig>,
+    mut now: LiveConfig,
     cleaner: Arc<Cleaner>,
     problems: &Problems,
 ) {
@@ -174,7 +177,7 @@ async fn restart_cleaner_on_config_change(
     }
 }
 
-/// The factory with which each network thread creates a `Dispatcher` for every new connection.
+/// The factory with which each data core creates a `Dispatcher` for every new connection.
 #[derive(Clone, Debug)]
 struct DispatcherFactory {
     broker: Arc<Broker>,
@@ -207,7 +210,7 @@ fn listener_config(
         .unwrap_or_else(|| default_in_flight_bytes(usable_bytes()));
     let in_flight_bytes = usize::try_from(in_flight_bytes).unwrap_or(usize::MAX);
     ListenerConfig {
-        core_count: network_thread_count(network),
+        core_count: data_core_count(network),
         quota,
         policy,
         in_flight_bytes,
@@ -221,8 +224,8 @@ fn listener_config(
     }
 }
 
-/// The number of network threads for each client listener. The default is the number of CPUs.
-pub(super) fn network_thread_count(network: &NetworkConfig) -> usize {
+/// The number of data cores for each client listener. The default is the number of CPUs.
+pub(super) fn data_core_count(network: &NetworkConfig) -> usize {
     let cpu_count = || std::thread::available_parallelism().map_or(1, usize::from);
     network.cores.map_or_else(cpu_count, |count| count as usize)
 }

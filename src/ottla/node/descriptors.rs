@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_platform::memory::usable_bytes;
 use rustix::process::{Resource, getrlimit};
 
-use super::data_plane::network_thread_count;
+use super::data_plane::data_core_count;
 use crate::config::NodeConfig;
 use crate::net::{Descriptors, Listener, Process};
 use crate::telemetry::holdings::Holdings;
@@ -19,12 +19,12 @@ pub(super) fn create_budget(
 ) -> Arc<Descriptors> {
     let limit = getrlimit(Resource::Nofile).current;
     let limit = limit.and_then(|limit| u32::try_from(limit).ok());
-    // The quorum listener, if there is one, has a single network thread. So it adds 1 to both `cores` and `listeners`.
+    // The quorum listener, if there is one, has a single thread. So it adds 1 to both `cores` and `listeners`.
     let of_quorum = usize::from(for_quorum.is_some());
     let process = Process {
         open_files_max: limit.unwrap_or(u32::MAX) as usize,
         memory_bytes: usize::try_from(usable_bytes()).unwrap_or(usize::MAX),
-        cores: for_clients.len() * network_thread_count(&config.network) + of_quorum,
+        cores: for_clients.len() * data_core_count(&config.network) + of_quorum,
         listeners: for_clients.len() + of_quorum,
         http_listeners: config.http.iter().chain(&config.registry.listener).count(),
     };

@@ -70,7 +70,7 @@ impl UnfinishedOperationFlag {
 pub(super) struct Directories {
     dirs: Vec<Arc<LogDir>>,
     /// The directory that holds the quorum's log.
-    metadata: Arc<LogDir>,
+    metadata_dir: Arc<LogDir>,
     /// The configured cluster id, which is used if this node creates a new cluster.
     configured_cluster: Option<Uuid>,
 }
@@ -79,19 +79,19 @@ impl Directories {
     pub(super) fn open(
         config: &NodeConfig,
         fs: &Arc<dyn Fs>,
-        events: &Arc<ReplicaMap>,
+        replica_map: &Arc<ReplicaMap>,
     ) -> Result<Self, StartError> {
         let paths = &config.storage.dirs;
-        let metadata = metadata_dir_index(config)?;
-        check_dirs_and_read_cluster_id(config, &**fs)?;
-        super::mistyped::reject_mistyped_data_dirs(config, &**fs)?;
+        let metadata_index = metadata_dir_index(config)?;
+        survey_dirs(config, &**fs)?;
+        super::mistyped::refuse_mistyped_data_dirs(config, &**fs)?;
         let start = |path: &PathBuf| {
             let node_id = config.node_id.get();
             let mut options = LogDirOptions::new(
                 path.clone(),
                 fs.clone(),
                 Arc::new(clock::SystemClock),
-                events.clone(),
+                replica_map.clone(),
                 node_id,
             );
             let threads = usize::try_from(config.storage.recovery_threads).unwrap_or(1);
@@ -125,9 +125,9 @@ impl Directories {
             return Err(StartError::RecoveryUnfinished { dir });
         }
         Ok(Self {
-            metadata: dirs[metadata].clone(),
+            metadata_dir: dirs[metadata_index].clone(),
             dirs,
-            configured_cluster: config.values.cluster_id().map(parse_or_hash_cluster_id),
+            configured_cluster: config.values.cluster_id().map(cluster_uuid),
         })
     }
 
@@ -136,7 +136,7 @@ impl Directories {
     }
 
     pub(super) fn metadata_dir(&self) -> &LogDir {
-        &self.metadata
+        &self.metadata_dir
     }
 
     /// Returns the cluster identity that is stored in the directories.
@@ -148,7 +148,7 @@ impl Directories {
         let cluster = known.map(|(dir, id)| parse_cluster_id(&dir.display().to_string(), &id));
         Ok(DiskIdentity {
             quorum_log: self.locate_quorum_log(),
-            metadata: self.metadata.clone(),
+            metadata_dir: self.metadata_dir.clone(),
             dirs: self.dirs.clone(),
             cluster: cluster.transpose()?,
             configured_cluster: self.configured_cluster,
@@ -161,12 +161,12 @@ impl Directories {
     fn locate_quorum_log(&self) -> QuorumLog {
         let holds = |dir: &LogDir| dir.note(QUORUM_LOG_KEY).is_some();
         let is_bound = |dir: &LogDir| dir.cluster_id().is_some();
-        if holds(&self.metadata) {
+        if holds(&self.metadata_dir) {
             QuorumLog::Here
         } else if self.dirs.iter().any(|dir| holds(dir))
             // The cluster id is always written to the metadata directory first. If only other directories have the id, the metadata
             // directory must have been replaced.
-            || (!is_bound(&self.metadata) && self.dirs.iter().any(|dir| is_bound(dir)))
+            || (!is_bound(&self.metadata_dir) && self.dirs.iter().any(|dir| is_bound(dir)))
         {
             QuorumLog::Elsewhere
         } else {
@@ -200,10 +200,10 @@ impl Directories {
     }
 
     /// Shuts every directory down, and warns about each one that cannot be marked as clean. All logs must already be closed.
-    pub(super) fn close_and_mark_clean(self, broker_epoch: i64) {
+    pub(super) fn shut_down(self, broker_epoch: i64) {
         self.dirs
             .iter()
-            .for_each(|dir| close_dir_and_mark_clean(dir, broker_epoch));
+            .for_each(|dir| shut_down_dir(dir, broker_epoch));
     }
 }
 
@@ -220,10 +220,7 @@ pub(crate) fn metadata_dir_index(config: &NodeConfig) -> Result<usize, StartErro
 }
 
 /// Checks the data directories without changing them, for example that they belong to one cluster. Returns that cluster's id, if any.
-pub(crate) fn check_dirs_and_read_cluster_id(
-    config: &NodeConfig,
-    fs: &dyn Fs,
-) -> Result<Option<String>, StartError> {
+pub(crate) fn survey_dirs(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<String>, StartError> {
     let all = &config.storage.dirs;
     let mut first: Option<(&PathBuf, String)> = None;
     for dir in all {
@@ -267,11 +264,12 @@ fn explain_lock_error(error: log_dir::StartError, started: &[Arc<LogDir>]) -> St
 /// Puts back the clean-shutdown marker of a directory that was opened but not used. Does nothing if the last shutdown was not clean.
 fn restore_clean_shutdown_marker(dir: &LogDir) {
     if let Some(epoch) = dir.clean_broker_epoch() {
-        close_dir_and_mark_clean(dir, epoch);
+        shut_down_dir(dir, epoch);
     }
 }
 
-fn close_dir_and_mark_clean(dir: &LogDir, broker_epoch: i64) {
+/// Closes `dir` and writes its clean-shutdown marker.
+fn shut_down_dir(dir: &LogDir, broker_epoch: i64) {
     if let Err(error) = dir.stop(broker_epoch) {
         let dir = dir.path().display();
         tracing::warn!(%dir, %error, "a data directory was not stopped cleanly, so the next start will recover its logs");
@@ -282,7 +280,7 @@ fn close_dir_and_mark_clean(dir: &LogDir, broker_epoch: i64) {
 #[derive(Debug)]
 pub(super) struct DiskIdentity {
     quorum_log: QuorumLog,
-    metadata: Arc<LogDir>,
+    metadata_dir: Arc<LogDir>,
     dirs: Vec<Arc<LogDir>>,
     cluster: Option<Uuid>,
     configured_cluster: Option<Uuid>,
@@ -298,7 +296,7 @@ impl ClusterIdentity for DiskIdentity {
 
     fn new_cluster(&self) -> Uuid {
         let cluster = self.configured_cluster.unwrap_or_else(random_cluster_id);
-        let dir = self.metadata.path();
+        let dir = self.metadata_dir.path();
         tracing::info!(
             cluster = %format_cluster_id(cluster),
             dir = %std::path::absolute(dir).as_deref().unwrap_or(dir).display(),
@@ -311,7 +309,7 @@ impl ClusterIdentity for DiskIdentity {
 
     fn bind(&self, cluster: Uuid) -> Result<(), Box<dyn Error + Send + Sync>> {
         let id = format_cluster_id(cluster);
-        self.metadata.bind_to_cluster(&id)?;
+        self.metadata_dir.bind_to_cluster(&id)?;
         for dir in &self.dirs {
             dir.bind_to_cluster(&id)?;
         }
@@ -323,24 +321,24 @@ impl ClusterIdentity for DiskIdentity {
     }
 
     fn note_quorum_log(&self) -> Result<(), Box<dyn Error + Send + Sync>> {
-        Ok(self.metadata.set_note(QUORUM_LOG_KEY, "begun")?)
+        Ok(self.metadata_dir.set_note(QUORUM_LOG_KEY, "begun")?)
     }
 
     fn voter(&self) -> Option<Uuid> {
-        let id: LogId = self.metadata.note(QUORUM_VOTER_KEY)?.parse().ok()?;
+        let id: LogId = self.metadata_dir.note(QUORUM_VOTER_KEY)?.parse().ok()?;
         Some(id.uuid())
     }
 
     fn replace_voter(&self) -> Result<Uuid, Box<dyn Error + Send + Sync>> {
         let voter = Uuid::new_v4();
-        self.metadata
+        self.metadata_dir
             .set_note(QUORUM_VOTER_KEY, &LogId::new(voter).to_string())?;
         Ok(voter)
     }
 
     fn incarnation(&self) -> Option<Uuid> {
         // Look in every directory, because the metadata directory may be on a new disk that does not store the incarnation id yet.
-        let mut dirs = std::iter::once(&self.metadata).chain(&self.dirs);
+        let mut dirs = std::iter::once(&self.metadata_dir).chain(&self.dirs);
         let id: LogId = dirs
             .find_map(|dir| dir.note(QUORUM_INCARNATION_KEY))?
             .parse()
@@ -353,7 +351,7 @@ impl ClusterIdentity for DiskIdentity {
         incarnation: Option<Uuid>,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let text = incarnation.map(format_cluster_id).unwrap_or_default();
-        for dir in std::iter::once(&self.metadata).chain(&self.dirs) {
+        for dir in std::iter::once(&self.metadata_dir).chain(&self.dirs) {
             dir.set_note(QUORUM_INCARNATION_KEY, &text)?;
         }
         Ok(())
@@ -361,8 +359,8 @@ impl ClusterIdentity for DiskIdentity {
 
     fn note_address(&self, address: Option<&str>) -> Result<(), Box<dyn Error + Send + Sync>> {
         let text = address.map(|it| format!("{it},{}", self.other_addresses));
-        if text.is_some() || self.metadata.note(OWN_ADDRESSES_PROPERTY).is_some() {
-            self.metadata
+        if text.is_some() || self.metadata_dir.note(OWN_ADDRESSES_PROPERTY).is_some() {
+            self.metadata_dir
                 .set_note(OWN_ADDRESSES_PROPERTY, &text.unwrap_or_default())?;
         }
         Ok(())
@@ -384,7 +382,7 @@ pub(crate) fn parse_cluster_id(dir: &str, id: &str) -> Result<Uuid, StartError> 
 
 /// Converts a configured cluster id, which can be any text as in Kafka, to a UUID. Text that is not a valid id is hashed, so that all nodes
 /// derive the same UUID. Clients still see the original text.
-pub(crate) fn parse_or_hash_cluster_id(id: &str) -> Uuid {
+pub(crate) fn cluster_uuid(id: &str) -> Uuid {
     if let Ok(id) = id.parse::<LogId>() {
         return id.uuid();
     }
@@ -415,14 +413,14 @@ mod tests {
     #[test]
     fn any_configured_cluster_id_maps_to_a_stable_uuid() {
         let given = "vPeOCWypqUOSepEvx0cbog";
-        assert_eq!(format_cluster_id(parse_or_hash_cluster_id(given)), given);
+        assert_eq!(format_cluster_id(cluster_uuid(given)), given);
         for text in ["MkU3OEVBNTcwNTJENDM2Qk", "my-cluster"] {
-            let cluster = parse_or_hash_cluster_id(text);
-            assert_eq!(cluster, parse_or_hash_cluster_id(text));
+            let cluster = cluster_uuid(text);
+            assert_eq!(cluster, cluster_uuid(text));
             assert!(!format_cluster_id(cluster).starts_with('-'));
         }
         assert_eq!(
-            format_cluster_id(parse_or_hash_cluster_id("my-cluster")),
+            format_cluster_id(cluster_uuid("my-cluster")),
             "GIvSF7clNVofN8WRNCN2tg",
             "every release comes to the same one"
         );

@@ -13,7 +13,7 @@ use crate::config::NodeConfig;
 /// The handle of a node that is starting or running.
 #[derive(Debug)]
 pub(crate) struct EmbeddedNode {
-    endings: StopChannel,
+    stop_channel: StopChannel,
     shared: Arc<SharedNodeState>,
     thread: JoinHandle<Result<(), StartError>>,
 }
@@ -28,17 +28,17 @@ struct SharedNodeState {
 impl EmbeddedNode {
     /// Starts a node on a new thread. Returns before the node is ready, because its startup may wait for other nodes.
     pub(crate) fn spawn(config: NodeConfig) -> io::Result<Self> {
-        let (mut endings, ended) = StopChannel::new();
-        endings.owns_process = false;
+        let (mut stop_channel, endings) = StopChannel::new();
+        stop_channel.owns_process = false;
         let shared = Arc::<SharedNodeState>::default();
         let thread = {
-            let (endings, shared) = (endings.clone(), shared.clone());
+            let (stop_channel, shared) = (stop_channel.clone(), shared.clone());
             thread::Builder::new()
                 .name(format!("node-{}", config.node_id))
-                .spawn(move || run_node(config, (endings, ended), &shared))?
+                .spawn(move || run_node(config, stop_channel, endings, &shared))?
         };
         Ok(Self {
-            endings,
+            stop_channel,
             shared,
             thread,
         })
@@ -59,24 +59,26 @@ impl EmbeddedNode {
     }
 
     /// Starts a shutdown that transfers no leaderships. Use it when the whole cluster stops.
-    pub(crate) fn request_stop_without_controlled_shutdown(&self) {
+    pub(crate) fn request_stop_without_handover(&self) {
         self.shared.skips_handover.store(true, Ordering::Release);
-        self.endings.request_stop(Ending::Asked);
+        self.stop_channel.request_stop(Ending::Asked);
     }
 
     /// Stops the node and waits for its thread. If the node had already failed, this returns the reason.
     pub(crate) fn stop(self) -> Result<(), StartError> {
-        self.endings.request_stop(Ending::Asked);
+        self.stop_channel.request_stop(Ending::Asked);
         self.thread.join().map_err(|_| StartError::ThreadEnded)?
     }
 }
 
 fn run_node(
     config: NodeConfig,
-    endings: (StopChannel, Receiver<Ending>),
+    stop_channel: StopChannel,
+    endings: Receiver<Ending>,
     shared: &SharedNodeState,
 ) -> Result<(), StartError> {
-    let node = match Node::start_with_stop_channel(config, &Disks::default(), endings) {
+    let node = match Node::start_with_stop_channel(config, &Disks::default(), stop_channel, endings)
+    {
         Err(StartError::Ended(Ending::Asked)) => return Ok(()),
         started => started?,
     };
@@ -88,7 +90,7 @@ fn run_node(
         return Err(StartError::Ended(fatal));
     }
     if shared.skips_handover.load(Ordering::Acquire) {
-        node.stop_without_controlled_shutdown();
+        node.stop_without_handover();
     } else {
         node.stop();
     }

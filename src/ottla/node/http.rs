@@ -66,11 +66,13 @@ impl HttpListenerState {
 }
 
 pub(super) fn start(
-    (config, http): (&NodeConfig, Option<&HttpConfig>),
-    (monitor, console): (&Arc<Monitor>, &Arc<Console>),
+    config: &NodeConfig,
+    http: Option<&HttpConfig>,
+    monitor: &Arc<Monitor>,
+    console: &Arc<Console>,
     security: &Arc<Security>,
     descriptors: &Arc<Descriptors>,
-    endings: &StopChannel,
+    stop_channel: &StopChannel,
 ) -> Result<HttpListenerState, StartError> {
     let Some(http) = http else {
         return Ok(HttpListenerState::Off);
@@ -86,7 +88,7 @@ pub(super) fn start(
     } else {
         &http.host
     };
-    let address = names::resolve_and_watch_host((host, http.port), &setting, endings)?;
+    let address = names::resolve_listen_address(host, http.port, &setting, stop_channel)?;
     let options = SocketOptions {
         backlog: LISTEN_BACKLOG,
         ..SocketOptions::default()

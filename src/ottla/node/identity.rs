@@ -37,21 +37,23 @@ pub(super) struct QuorumListener {
 /// - If the node still needs an id, the id is read from the data directories, or else requested from the cluster.
 /// - If the node has an id but is not configured as part of a cluster, it reuses the quorum address that it stored in an earlier run.
 ///   That address must belong to this machine, and the node's inter-broker address must not have changed.
-pub(super) fn fill_in_node_id_or_quorum_address(
+pub(super) fn complete_config(
     config: NodeConfig,
     fs: &dyn Fs,
-    endings: &StopChannel,
+    stop_channel: &StopChannel,
 ) -> Result<NodeConfig, StartError> {
     if config.membership.needs_id {
         let id = if let Some(id) = stored_node_id(&config, fs) {
             id
         } else {
-            let (security, joining) = (
+            let (security, join_client) = (
                 Security::start(&config, &Publisher::default())?,
                 JoinClient::new(&config, None),
             );
-            let id =
-                names::run_unless_stopped(endings, joining.request_node_id(&security.to_quorum))?;
+            let id = names::run_unless_stopped(
+                stop_channel,
+                join_client.request_node_id(&security.to_quorum),
+            )?;
             tracing::info!("the cluster has given this node the id {id}");
             id
         };
@@ -75,11 +77,11 @@ pub(super) fn has_replaced_disk(
     config: &NodeConfig,
     directories: &Directories,
     security: &Security,
-    endings: &StopChannel,
+    stop_channel: &StopChannel,
 ) -> bool {
     directories.metadata_dir().cluster_id().is_none()
         && names::run_unless_stopped(
-            endings,
+            stop_channel,
             JoinClient::any_peer_lists_this_node(config, &security.to_quorum),
         )
         .unwrap_or(false)
@@ -125,7 +127,7 @@ fn is_this_machine(host: &str) -> bool {
 pub(super) fn bind_quorum_listener(
     config: &NodeConfig,
     fs: &dyn Fs,
-    endings: &StopChannel,
+    stop_channel: &StopChannel,
 ) -> Result<Option<QuorumListener>, StartError> {
     let Some((host, port)) = config.quorum_address() else {
         return Ok(None);
@@ -140,10 +142,11 @@ pub(super) fn bind_quorum_listener(
         }
         _ => ("QUORUM", format!("--quorum-listen {given}")),
     };
-    let local = names::resolve_and_watch_host(
-        (if host.is_empty() { "::" } else { host }, port),
+    let local = names::resolve_listen_address(
+        if host.is_empty() { "::" } else { host },
+        port,
         &setting,
-        endings,
+        stop_channel,
     )?;
     let options = SocketOptions {
         backlog: LISTEN_BACKLOG,

@@ -25,7 +25,7 @@ use crate::wire::reader::{DecodeError, Reader};
 const LOG_DIRS_API: ApiKey = ApiKey::DescribeLogDirs;
 const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a node that is not measuring log sizes checks whether it has to start, for example because it is now the active controller.
-const POLL_INTERVAL_WHILE_NOT_MEASURING: Duration = Duration::from_secs(2);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 enum MeasureError {
@@ -40,8 +40,10 @@ enum MeasureError {
 /// Periodically publishes the partitions' log sizes in `sizes`, while this node is the active controller and replica balancing is enabled.
 /// Publishes `None` at other times, and after a failed measurement.
 pub(super) async fn run(
-    (raft, metadata): (Raft, Publisher),
-    (settings, peers): (Settings, Box<dyn Peers>),
+    raft: Raft,
+    metadata: Publisher,
+    settings: Settings,
+    peers: Box<dyn Peers>,
     sizes: watch::Sender<Option<LogSizes>>,
 ) {
     loop {
@@ -64,7 +66,7 @@ pub(super) async fn run(
         task::sleep_aligned(if is_needed {
             MEASUREMENT_INTERVAL
         } else {
-            POLL_INTERVAL_WHILE_NOT_MEASURING
+            IDLE_POLL_INTERVAL
         })
         .await;
     }

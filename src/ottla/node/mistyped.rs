@@ -12,9 +12,9 @@ use crate::config::{ConfigError, NodeConfig};
 
 /// A difference between two words in directory names is taken for a typo only if one of the words has at least this length. Shorter words,
 /// like the `a` and `b` of `site-a` and `site-b`, usually differ on purpose.
-const SHORTEST_WORD_CHECKED_FOR_TYPOS: usize = 4;
+const TYPO_WORD_LENGTH_MIN: usize = 4;
 
-pub(super) fn reject_mistyped_data_dirs(
+pub(super) fn refuse_mistyped_data_dirs(
     config: &NodeConfig,
     fs: &dyn Fs,
 ) -> Result<(), Box<ConfigError>> {
@@ -130,7 +130,7 @@ fn words_differ_by_typo(one: &[u8], other: &[u8]) -> bool {
     let is_missing = a.get(1..) == Some(b) || b.get(1..) == Some(a);
     let is_swapped =
         matches!((a, b), ([a0, a1, a @ ..], [b0, b1, b @ ..]) if (a0, a1, a) == (b1, b0, b));
-    one.len().max(other.len()) >= SHORTEST_WORD_CHECKED_FOR_TYPOS
+    one.len().max(other.len()) >= TYPO_WORD_LENGTH_MIN
         && is_letters
         && (is_wrong || is_missing || is_swapped)
 }

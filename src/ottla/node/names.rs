@@ -32,22 +32,23 @@ const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// Fails if the node is asked to stop during the wait, or if a runtime or thread cannot be created.
-pub(super) fn resolve_and_watch_host(
-    (host, port): (&str, u16),
+pub(super) fn resolve_listen_address(
+    host: &str,
+    port: u16,
     setting: &str,
-    endings: &StopChannel,
+    stop_channel: &StopChannel,
 ) -> Result<SocketAddr, StartError> {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok((address, port).into());
     }
     let runtime = new_runtime()?;
     let look_up = async || resolve_first_address(host, port).await;
-    let address = runtime.block_on(retry_until_resolved(host, setting, endings, look_up));
+    let address = runtime.block_on(retry_until_resolved(host, setting, stop_channel, look_up));
     // Dropping the runtime would block on a DNS lookup that is still pending.
     runtime.shutdown_background();
     let address = address?;
-    if endings.owns_process && !address.ip().is_loopback() {
-        spawn_address_watcher(host.to_owned(), address, endings.clone())?;
+    if stop_channel.owns_process && !address.ip().is_loopback() {
+        spawn_address_watcher(host.to_owned(), address, stop_channel.clone())?;
     }
     Ok(address)
 }
@@ -62,14 +63,14 @@ async fn resolve_first_address(host: &str, port: u16) -> io::Result<SocketAddr> 
 fn spawn_address_watcher(
     host: String,
     bound: SocketAddr,
-    endings: StopChannel,
+    stop_channel: StopChannel,
 ) -> Result<(), StartError> {
     let runtime = new_runtime()?;
     let watch = move || {
         let moved = runtime.block_on(async {
             tokio::select! {
                 biased;
-                _ = endings.wait_for_stop() => None,
+                _ = stop_channel.wait_for_stop() => None,
                 new = wait_for_new_address(&host, bound) => Some(new),
             }
         });
@@ -81,10 +82,10 @@ fn spawn_address_watcher(
             "this machine has lost the address {old}, and {host} now resolves to {new}: restarting to listen there"
         );
         // The quorum's thread, which handles signals, is about to exit.
-        if let Err(error) = spawn_signal_thread(endings.clone()) {
+        if let Err(error) = spawn_signal_thread(stop_channel.clone()) {
             tracing::warn!(%error, "this node may miss a signal during its restart");
         }
-        endings.request_stop(Ending::AddressChanged);
+        stop_channel.request_stop(Ending::AddressChanged);
     };
     let thread = std::thread::Builder::new().name("address".to_owned());
     let thread = thread.spawn(watch);
@@ -122,15 +123,15 @@ fn check_address_is_local(mut address: SocketAddr) -> io::Result<()> {
 /// # Errors
 /// Fails if the node is asked to stop before `work` finishes, or if a runtime or thread cannot be created.
 pub(super) fn run_unless_stopped<T>(
-    endings: &StopChannel,
+    stop_channel: &StopChannel,
     work: impl Future<Output = T>,
 ) -> Result<T, StartError> {
-    spawn_signal_thread(endings.clone())?;
+    spawn_signal_thread(stop_channel.clone())?;
     let runtime = new_runtime()?;
     let result = runtime.block_on(async {
         tokio::select! {
             biased;
-            ending = endings.wait_for_stop() => Err(StartError::Ended(ending)),
+            ending = stop_channel.wait_for_stop() => Err(StartError::Ended(ending)),
             result = work => Ok(result),
         }
     });
@@ -141,7 +142,7 @@ pub(super) fn run_unless_stopped<T>(
 async fn retry_until_resolved(
     host: &str,
     setting: &str,
-    endings: &StopChannel,
+    stop_channel: &StopChannel,
     look_up: impl AsyncFn() -> io::Result<SocketAddr>,
 ) -> Result<SocketAddr, StartError> {
     let mut found = pin!(async {
@@ -156,14 +157,14 @@ async fn retry_until_resolved(
     if let Ok(address) = timeout(FIRST_WARNING_DELAY, &mut found).await {
         return Ok(address);
     }
-    spawn_signal_thread(endings.clone())?;
+    spawn_signal_thread(stop_channel.clone())?;
     loop {
         tracing::warn!(
             "waiting for {host} to resolve, the host of {setting}: neither the name server nor /etc/hosts knows it"
         );
         tokio::select! {
             biased;
-            ending = endings.wait_for_stop() => return Err(StartError::Ended(ending)),
+            ending = stop_channel.wait_for_stop() => return Err(StartError::Ended(ending)),
             address = &mut found => {
                 tracing::info!("{host} resolves to {}", address.ip());
                 return Ok(address);
@@ -173,13 +174,13 @@ async fn retry_until_resolved(
     }
 }
 
-/// Starts a thread that reports stop signals to `endings`. Returns once its handlers are installed, so that SIGTERM and SIGINT no longer
+/// Starts a thread that reports stop signals to `stop_channel`. Returns once its handlers are installed, so that SIGTERM and SIGINT no longer
 /// kill the process. An embedded node installs no handlers.
-pub(super) fn spawn_signal_thread(endings: StopChannel) -> Result<(), StartError> {
+pub(super) fn spawn_signal_thread(stop_channel: StopChannel) -> Result<(), StartError> {
     let runtime = new_runtime()?;
     let (listening, listens) = sync_channel(1);
     let listen = async move {
-        let mut telling = pin!(stop_on_signal(endings));
+        let mut telling = pin!(stop_on_signal(stop_channel));
         tokio::select! {
             biased;
             // The first poll installs the signal handlers.
@@ -211,7 +212,7 @@ mod tests {
     /// Regression: in Kubernetes, the node exited repeatedly until its pod's name appeared in DNS.
     #[test]
     fn a_failing_dns_lookup_is_retried_until_it_succeeds() {
-        let (endings, _told) = StopChannel::new();
+        let (stop_channel, _endings) = StopChannel::new();
         let address = SocketAddr::from(([127, 0, 0, 1], 9092));
         let tries = Cell::new(0);
         let known_late = async || {
@@ -221,16 +222,16 @@ mod tests {
                 _ => Err(io::ErrorKind::NotFound.into()),
             }
         };
-        let waiting = retry_until_resolved("kafka-0", "listeners", &endings, known_late);
+        let waiting = retry_until_resolved("kafka-0", "listeners", &stop_channel, known_late);
         assert_eq!(new_runtime().unwrap().block_on(waiting).unwrap(), address);
     }
 
     #[test]
     fn a_node_can_be_stopped_while_it_waits_for_dns() {
-        let (endings, _told) = StopChannel::new();
-        endings.request_stop(Ending::Asked);
+        let (stop_channel, _endings) = StopChannel::new();
+        stop_channel.request_stop(Ending::Asked);
         let never = async || Err(io::ErrorKind::NotFound.into());
-        let waiting = retry_until_resolved("kafka-0", "listeners", &endings, never);
+        let waiting = retry_until_resolved("kafka-0", "listeners", &stop_channel, never);
         let ended = new_runtime().unwrap().block_on(waiting);
         assert!(matches!(ended, Err(StartError::Ended(Ending::Asked))));
     }

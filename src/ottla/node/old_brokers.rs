@@ -20,17 +20,20 @@ const FENCING_DELAY_MAX: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub(super) struct StoredRegistrations {
     epochs: BTreeMap<BrokerId, BrokerEpoch>,
-    left_behind: MembersWithNewAddress,
+    members_with_new_address: MembersWithNewAddress,
 }
 
 impl StoredRegistrations {
-    pub(super) fn new(stored: &MetadataImage, left_behind: MembersWithNewAddress) -> Self {
+    pub(super) fn new(
+        stored: &MetadataImage,
+        members_with_new_address: MembersWithNewAddress,
+    ) -> Self {
         let brokers = stored.brokers().iter();
         Self {
             epochs: brokers
                 .map(|broker| (broker.id, broker.epoch))
                 .collect_tree(),
-            left_behind,
+            members_with_new_address,
         }
     }
 
@@ -38,12 +41,11 @@ impl StoredRegistrations {
     ///
     /// Gives up after the session timeout (`session`) plus `FENCING_DELAY_MAX`. A broker that is still unfenced by then must be sending
     /// heartbeats to this cluster, so its registration is valid.
-    pub(super) async fn wait_until_reregistered_or_fenced(
-        mut self,
-        metadata: Publisher,
-        session: Duration,
-    ) {
-        let nodes = self.left_behind.probe_and_return_confirmed_ids().await;
+    pub(super) async fn wait_until_superseded(mut self, metadata: Publisher, session: Duration) {
+        let nodes = self
+            .members_with_new_address
+            .probe_and_return_confirmed_ids()
+            .await;
         self.epochs.retain(|id, _| nodes.contains(&node_id(*id)));
         let is_any_active = || {
             let image = metadata.image();

@@ -39,9 +39,7 @@ impl ObsoleteSecretEraser {
             sleep(SEARCH_INTERVAL_MIN).await;
             mirror_writes.mark_unchanged();
             let this = self.clone();
-            let found =
-                tokio::task::spawn_blocking(move || this.detect_or_erase_secrets_in_all_files())
-                    .await;
+            let found = tokio::task::spawn_blocking(move || this.sweep_files()).await;
             match found.map_err(io::Error::other).flatten() {
                 Ok(false) => {}
                 Ok(true) => {
@@ -62,12 +60,12 @@ impl ObsoleteSecretEraser {
         }
     }
 
-    /// Runs `detect_or_erase_secrets_in_file` on the quorum's files.
+    /// Runs `sweep_file` on the quorum's files.
     /// Returns whether a file that Raft still uses holds obsolete credentials.
-    fn detect_or_erase_secrets_in_all_files(&self) -> io::Result<bool> {
+    fn sweep_files(&self) -> io::Result<bool> {
         let mut is_found = false;
         for path in Raft::files(&*self.disk, &self.dir)? {
-            match self.detect_or_erase_secrets_in_file(&path) {
+            match self.sweep_file(&path) {
                 Ok(has_some) => is_found |= has_some,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) if is_repair_leftover(&path) => {
@@ -83,7 +81,7 @@ impl ObsoleteSecretEraser {
     ///
     /// A repair or recovery can leave behind `.aside` files, which Raft no longer uses. In such a file, this function zeroes the
     /// credentials itself and returns false. It does not delete the file, which may be the last trace of lost metadata.
-    fn detect_or_erase_secrets_in_file(&self, path: &Path) -> io::Result<bool> {
+    fn sweep_file(&self, path: &Path) -> io::Result<bool> {
         let file = self.disk.open_to_read(path)?;
         let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
         file.read_at(0, &mut bytes)?;

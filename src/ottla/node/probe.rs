@@ -19,19 +19,20 @@ use crate::net::dial;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// A connection that stays open for this long shows that the process is alive.
-const CONNECTION_AGE_THAT_PROVES_LIVENESS: Duration = Duration::from_millis(50);
+const ALIVE_AFTER: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TcpProber;
 
 impl Prober for TcpProber {
     fn is_gone(&self, endpoint: &EndpointRecord) -> impl Future<Output = bool> + Send + 'static {
-        let address = (endpoint.host.clone(), endpoint.port);
+        let host = endpoint.host.clone();
+        let port = endpoint.port;
         async move {
             let tries = async {
                 let mut refusals = 0;
                 loop {
-                    match probe_port_once(&address).await {
+                    match probe_port_once(&host, port).await {
                         PortState::Open => return false,
                         PortState::Closing => refusals = 0,
                         PortState::Refused if refusals == 1 => return true,
@@ -56,8 +57,8 @@ enum PortState {
     Refused,
 }
 
-async fn probe_port_once((host, port): &(String, u16)) -> PortState {
-    let mut stream = match dial::connect((host.as_str(), *port)).await {
+async fn probe_port_once(host: &str, port: u16) -> PortState {
+    let mut stream = match dial::connect((host, port)).await {
         Ok(stream) => stream,
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
             return PortState::Refused;
@@ -79,7 +80,7 @@ async fn probe_port_once((host, port): &(String, u16)) -> PortState {
         Err(_) => return PortState::Open,
     };
     let closed = stream.read_u8();
-    match tokio::time::timeout(CONNECTION_AGE_THAT_PROVES_LIVENESS, closed).await {
+    match tokio::time::timeout(ALIVE_AFTER, closed).await {
         Ok(Err(_)) => PortState::Closing,
         Ok(Ok(_)) | Err(_) => PortState::Open,
     }

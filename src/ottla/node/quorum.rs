@@ -23,8 +23,8 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::LocalSet;
 use uuid::Uuid;
 
+use super::broker_calls::BrokerCallService;
 use super::controller_role::QuorumRelayClient;
-use super::desk::BrokerCallService;
 use super::directories::{Directories, format_cluster_id};
 use super::identity::QuorumListener;
 use super::log_sizes;
@@ -76,7 +76,7 @@ struct QuorumThreadHandles {
 pub(super) struct QuorumThread {
     handles: QuorumThreadHandles,
     runtime: Handle,
-    endings: StopChannel,
+    stop_channel: StopChannel,
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
@@ -89,13 +89,13 @@ struct QuorumThreadSetup {
     snapshot_interval: Duration,
     dirs: Vec<Arc<LogDir>>,
     roster: AddressRoster,
-    joining: JoinClient,
+    join_client: JoinClient,
     replace_after: Duration,
     /// The TLS and SASL settings for connections to the brokers' inter-broker listeners. `None` on a controller-only node.
     to_brokers: Option<ClientSecurity>,
     publisher: Publisher,
     counters: Arc<Counters>,
-    endings: StopChannel,
+    stop_channel: StopChannel,
 }
 
 impl QuorumThread {
@@ -104,9 +104,12 @@ impl QuorumThread {
         config: &NodeConfig,
         disks: &Disks,
         directories: &Directories,
-        (publisher, counters): (&Publisher, &Arc<Counters>),
-        (listener, roster, security): (Option<QuorumListener>, AddressRoster, &Security),
-        endings: StopChannel,
+        publisher: &Publisher,
+        counters: &Arc<Counters>,
+        listener: Option<QuorumListener>,
+        roster: AddressRoster,
+        security: &Security,
+        stop_channel: StopChannel,
     ) -> Result<Self, StartError> {
         let mut identity = directories.cluster_identity()?;
         let (listener, address) = listener
@@ -136,12 +139,12 @@ impl QuorumThread {
             snapshot_interval: config.snapshot_interval,
             dirs: directories.all(),
             roster,
-            joining: JoinClient::new(config, address),
+            join_client: JoinClient::new(config, address),
             replace_after: config.membership.replace_after,
             to_brokers: config.roles.is_broker.then(|| security.to_brokers.clone()),
             publisher: publisher.clone(),
             counters: counters.clone(),
-            endings: endings.clone(),
+            stop_channel: stop_channel.clone(),
         };
         let runtime = Builder::new_current_thread()
             .enable_all()
@@ -163,7 +166,7 @@ impl QuorumThread {
         Ok(Self {
             handles,
             runtime: handle,
-            endings,
+            stop_channel,
             stop,
             thread,
         })
@@ -175,11 +178,11 @@ impl QuorumThread {
     }
 
     /// Creates the service that answers controller requests on this node, and the channel that sends them to the current controller.
-    pub(super) fn controller_server_and_client(
+    pub(super) fn controller_access(
         &self,
         config: &NodeConfig,
         metadata: &Publisher,
-    ) -> ControllerServerAndClient {
+    ) -> ControllerAccess {
         let cluster_id: Arc<str> = format_cluster_id(self.handles.cluster).into();
         let view: Arc<dyn QuorumView> = Arc::new(self.handles.quorum.clone());
         let controller = self.handles.controller.clone();
@@ -197,11 +200,11 @@ impl QuorumThread {
             self.runtime.clone(),
         );
         let admin = Admin::new(cluster_id, controller, view, channel);
-        ControllerServerAndClient { service, admin }
+        ControllerAccess { service, admin }
     }
 
     /// Starts the *checkups*, the periodic health checks between this node and the other nodes. A fatal finding stops this node.
-    pub(super) fn start_peer_health_checks(
+    pub(super) fn start_checkups(
         &self,
         broker: Arc<crate::broker::Broker>,
         process: Incarnation,
@@ -214,13 +217,15 @@ impl QuorumThread {
         } = self.relay_client();
         let checkups = Checkups::new(
             broker,
-            (raft, carriers, runtime),
+            raft,
+            carriers,
+            runtime,
             self.handles.incarnation,
             process,
         );
-        let (running, endings) = (checkups.clone().run(), self.endings.clone());
+        let (running, stop_channel) = (checkups.clone().run(), self.stop_channel.clone());
         task::spawn_on(&self.runtime, async move {
-            endings.request_stop(Ending::Fatal(running.await));
+            stop_channel.request_stop(Ending::Fatal(running.await));
         });
         checkups
     }
@@ -266,11 +271,11 @@ impl QuorumThread {
         what: impl Future<Output = ()> + Send + 'static,
     ) -> Result<(), StartError> {
         let (answer, answered) = sync_channel(1);
-        let endings = self.endings.clone();
+        let stop_channel = self.stop_channel.clone();
         task::spawn_on(&self.runtime, async move {
             let outcome = tokio::select! {
                 biased;
-                ending = endings.wait_for_stop() => Err(StartError::Ended(ending)),
+                ending = stop_channel.wait_for_stop() => Err(StartError::Ended(ending)),
                 () = what => Ok(()),
             };
             let _ = answer.send(outcome);
@@ -300,7 +305,7 @@ impl QuorumThread {
 }
 
 /// The server side and the client side of requests to the controller.
-pub(super) struct ControllerServerAndClient {
+pub(super) struct ControllerAccess {
     pub(super) service: ControllerService,
     pub(super) admin: Admin,
 }
@@ -367,20 +372,20 @@ fn run_quorum_thread(
     setup.counters.steps.attach();
     let local = LocalSet::new();
     local.block_on(runtime, async {
-        let endings = setup.endings.clone();
+        let stop_channel = setup.stop_channel.clone();
         // Start listening for signals first, so that the node can be stopped while it waits for other nodes.
-        task::spawn_local(stop_on_signal(endings.clone()));
-        if endings.owns_process {
+        task::spawn_local(stop_on_signal(stop_channel.clone()));
+        if stop_channel.owns_process {
             task::spawn_local(log_counters_on_signal(setup.counters.clone()));
         }
         let member = tokio::select! {
             biased;
-            ending = endings.wait_for_stop() => Err(StartError::Ended(ending)),
-            member = start_quorum_and_controller(setup) => member,
+            ending = stop_channel.wait_for_stop() => Err(StartError::Ended(ending)),
+            member = start_member(setup) => member,
         };
         match member {
             Ok((handles, member)) => {
-                task::spawn_local(stop_on_fatal_error(member.raft.clone(), endings));
+                task::spawn_local(stop_on_fatal_error(member.raft.clone(), stop_channel));
                 started(Ok(handles));
                 let _ = stopped.await;
                 member.stop().await;
@@ -390,7 +395,8 @@ fn run_quorum_thread(
     });
 }
 
-async fn start_quorum_and_controller(
+/// Starts this node's member of the quorum, and the controller that runs on it.
+async fn start_member(
     setup: QuorumThreadSetup,
 ) -> Result<(QuorumThreadHandles, QuorumMember), StartError> {
     let QuorumThreadSetup {
@@ -400,20 +406,20 @@ async fn start_quorum_and_controller(
         snapshot_interval,
         dirs,
         roster,
-        joining,
+        join_client,
         replace_after,
         to_brokers,
         publisher,
         counters,
-        endings,
+        stop_channel,
     } = setup;
     let on_fatal = Box::new(move |error: &crate::controller::machine::MachineError| {
-        endings.request_stop(Ending::Fatal(error.to_string()));
+        stop_channel.request_stop(Ending::Fatal(error.to_string()));
     });
     let node = quorum.node;
     let machine = MetadataMachine::new(publisher.clone(), on_fatal);
     let (lowered, mirror_writes) = (machine.lowered(), machine.mirror_writes());
-    let old_secrets = ObsoleteSecretEraser {
+    let secret_eraser = ObsoleteSecretEraser {
         disk: quorum.disk.clone(),
         dir: quorum.log_dir.clone(),
         metadata: publisher.clone(),
@@ -425,9 +431,13 @@ async fn start_quorum_and_controller(
         replace_after,
     };
     let carriers = carriers_with_roster(roster.clone(), &quorum.dialling);
-    let member =
-        start_with_join_support(quorum, listener, machine, (roster, joining, Some(registry)))
-            .await?;
+    let member = start_with_join_support(
+        quorum,
+        listener,
+        machine,
+        (roster, join_client, Some(registry)),
+    )
+    .await?;
     let of_member = MemberHandles::of(&member);
     let relay_client = QuorumRelayClient {
         raft: member.raft.clone(),
@@ -446,18 +456,20 @@ async fn start_quorum_and_controller(
             snapshot_interval,
         ));
     }
-    task::spawn_local(purge_raft_log_after_downgrades(
+    task::spawn_local(purge_after_downgrades(
         member.raft.clone(),
         publisher.clone(),
         dirs,
         lowered,
     ));
-    task::spawn_local(old_secrets.run(member.raft.clone(), mirror_writes));
+    task::spawn_local(secret_eraser.run(member.raft.clone(), mirror_writes));
     let quorum = RaftQuorum::new(member.raft.clone());
     let (measured, sizes) = watch::channel(None);
     task::spawn_local(log_sizes::run(
-        (member.raft.clone(), publisher.clone()),
-        (settings.clone(), brokers),
+        member.raft.clone(),
+        publisher.clone(),
+        settings.clone(),
+        brokers,
         measured,
     ));
     let driver = Driver::new(node, settings, quorum, publisher, requests, TcpProber);
@@ -477,8 +489,8 @@ async fn start_quorum_and_controller(
 }
 
 /// Waits for SIGTERM or SIGINT, and then asks the node to stop. Returns at once if the node is embedded in another program.
-pub(super) async fn stop_on_signal(endings: StopChannel) {
-    if !endings.owns_process {
+pub(super) async fn stop_on_signal(stop_channel: StopChannel) {
+    if !stop_channel.owns_process {
         return;
     }
     let ending = match (
@@ -493,14 +505,14 @@ pub(super) async fn stop_on_signal(endings: StopChannel) {
             Ending::Fatal(format!("cannot listen for signals: {error}"))
         }
     };
-    endings.request_stop(ending);
+    stop_channel.request_stop(ending);
 }
 
 /// Logs the counters on each SIGUSR1.
 async fn log_counters_on_signal(counters: Arc<Counters>) {
     match signal(SignalKind::user_defined1()) {
-        Ok(mut asked) => {
-            while asked.recv().await.is_some() {
+        Ok(mut signals) => {
+            while signals.recv().await.is_some() {
                 counters.say();
             }
         }
@@ -521,9 +533,9 @@ async fn take_snapshots_periodically(raft: Raft, interval: Duration) {
     }
 }
 
-/// After each downgrade of the feature level, takes a snapshot and purges the entries that older releases may be unable to read. Without
+/// After each downgrade of the feature level, takes a snapshot and purges the Raft entries that older releases may be unable to read. Without
 /// the purge, the leader would still send those entries to a node with an empty disk.
-async fn purge_raft_log_after_downgrades(
+async fn purge_after_downgrades(
     raft: Raft,
     publisher: Publisher,
     dirs: Vec<Arc<LogDir>>,
@@ -545,12 +557,12 @@ async fn purge_raft_log_after_downgrades(
             while raft.metrics().purged < Some(at) {
                 // Request a snapshot that includes the downgrade entry at `at`, and then a purge of the log up to that entry. One request
                 // for a snapshot may not be enough: it has no effect while a snapshot that began before the downgrade is still in progress.
-                let asked = if raft.metrics().snapshot < Some(at) {
+                let triggered = if raft.metrics().snapshot < Some(at) {
                     raft.trigger_snapshot().await
                 } else {
                     raft.trigger_purge(at).await
                 };
-                if asked.is_err() {
+                if triggered.is_err() {
                     return;
                 }
                 tokio::time::sleep(DOWNGRADE_POLL_INTERVAL).await;
@@ -582,6 +594,6 @@ async fn wait_for_wal_removal(publisher: &Publisher, dirs: &[Arc<LogDir>]) {
 }
 
 /// Stops the node when the quorum reports a fatal error.
-async fn stop_on_fatal_error(raft: Raft, endings: StopChannel) {
-    endings.request_stop(Ending::Fatal(raft.fatal().await.to_string()));
+async fn stop_on_fatal_error(raft: Raft, stop_channel: StopChannel) {
+    stop_channel.request_stop(Ending::Fatal(raft.fatal().await.to_string()));
 }

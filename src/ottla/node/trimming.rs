@@ -14,13 +14,13 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_mins(2);
 /// After a check of the heap, the task pauses this many times as long as the check took, within `CHECK_INTERVAL_MIN` and
 /// `CHECK_INTERVAL_MAX`. A check locks the allocator, so slow checks must be rare.
-const PAUSE_AS_MULTIPLE_OF_CHECK_DURATION: u32 = 1000;
+const PAUSE_FACTOR: u32 = 1000;
 /// A node counts as busy if it uses more than `1 / BUSY_CPU_THRESHOLD_DIVISOR` of one CPU, measured as CPU time per elapsed time.
 const BUSY_CPU_THRESHOLD_DIVISOR: u32 = 4;
 
 /// Periodically returns the allocator's free memory to the operating system, if there is enough of it. Runs until the node stops.
 pub(super) async fn run() {
-    let mut trimming = TrimPolicy::default();
+    let mut policy = TrimPolicy::default();
     let mut pause = CHECK_INTERVAL_MIN;
     loop {
         let cpu_before = cpu_time();
@@ -30,24 +30,24 @@ pub(super) async fn run() {
             now.saturating_sub(before) > pause / BUSY_CPU_THRESHOLD_DIVISOR
         });
         let began = clock::uptime();
-        trim_heap_if_worthwhile(&mut trimming, is_busy);
+        check_heap(&mut policy, is_busy);
         let spent = clock::uptime().saturating_sub(began);
-        pause = (spent * PAUSE_AS_MULTIPLE_OF_CHECK_DURATION)
-            .clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX);
+        pause = (spent * PAUSE_FACTOR).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX);
     }
 }
 
-fn trim_heap_if_worthwhile(trimming: &mut TrimPolicy, is_busy: bool) {
+/// Trims the heap if that is worthwhile.
+fn check_heap(policy: &mut TrimPolicy, is_busy: bool) {
     let Some(resident) = heap::resident_bytes() else {
         return;
     };
-    if !trimming.decide_whether_to_measure_heap(resident, is_busy) {
+    if !policy.on_check(resident, is_busy) {
         return;
     }
     let Some(allocated) = heap::allocated_bytes() else {
         return;
     };
-    if trimming.record_usage_and_decide_whether_to_trim(
+    if policy.on_measurement(
         HeapUsage {
             resident,
             allocated,
@@ -61,7 +61,7 @@ fn trim_heap_if_worthwhile(trimming: &mut TrimPolicy, is_busy: bool) {
                 after = left,
                 "returned free memory to the system"
             );
-            trimming.note_trimmed(HeapUsage {
+            policy.note_trimmed(HeapUsage {
                 resident: left,
                 allocated,
             });

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::target::{self, Target};
 use crate::metadata::snapshot;
-use crate::node::directories::{format_cluster_id, parse_or_hash_cluster_id};
+use crate::node::directories::{cluster_uuid, format_cluster_id};
 use metadata_log::MetadataLog;
 use source::Source;
 
@@ -62,11 +62,7 @@ pub(crate) fn run(request: &ImportRequest, progress: Progress) -> Result<ImportR
     let writes = !request.is_dry_run && report.refused.is_empty();
     let mut import = || -> Result<()> {
         if writes {
-            target.begin(
-                (parse_or_hash_cluster_id(&source.cluster), incarnation),
-                node,
-                &ids,
-            )?;
+            target.begin(cluster_uuid(&source.cluster), incarnation, node, &ids)?;
         }
         let entries = logs::import(&jobs, request, &target, writes, progress, &mut report)?;
         source.check_unchanged()?;

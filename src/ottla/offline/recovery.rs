@@ -43,37 +43,37 @@ pub(crate) fn prepare(
             .map_err(|error| StartError::Config(Box::new(error)))?;
     }
     let (config, fs) = (&request.config, disks.raft.clone());
-    let own = StoppedNode::open(config, disks)?;
-    let (remains, old) = read(&own, disks)?;
+    let stopped_node = StoppedNode::open(config, disks)?;
+    let (remains, old) = read(&stopped_node, disks)?;
     let mut report = RecoveryReport {
         done: false,
         damage: remains.damage.iter().map(ToString::to_string).collect(),
         lost_entries: remains.lost_count,
-        warnings: own.warnings.clone(),
+        warnings: stopped_node.warnings.clone(),
         plan: None,
         inventory: Inventory {
-            cluster_id: format_cluster_id(own.cluster),
+            cluster_id: format_cluster_id(stopped_node.cluster),
             node: config.node_id.get(),
-            generation: incarnation::generation(own.incarnation()),
+            generation: incarnation::generation(stopped_node.incarnation()),
             metadata: remains.last.map(|(term, index)| Position {
                 term: term.0,
                 index: index.0,
             }),
-            logs: own.list_logs(),
+            logs: stopped_node.list_logs(),
         },
     };
     if let Some(address) = &request.rejoin {
-        let incarnation = others::incarnation_at(config, &own, address)?;
+        let incarnation = others::incarnation_at(config, &stopped_node, address)?;
         // Any stray may have been adopted. The next start sets the others aside again.
         let execute: Execute = Box::new(move || {
-            Ok(own.enter(incarnation, &|_| true, &|dir, _| {
+            Ok(stopped_node.enter(incarnation, &|_| true, &|dir, _| {
                 Raft::set_aside(&*fs, dir).map(|()| false)
             })?)
         });
         return Ok((report, execute));
     }
 
-    let mut obstacles = others::obstacles(&request, &own, &remains)?;
+    let mut obstacles = others::obstacles(&request, &stopped_node, &remains)?;
     obstacles.extend((!config.roles.is_controller).then_some(RecoveryError::NotAController));
     if !request.is_dry_run && !obstacles.is_empty() {
         return Err(obstacles.swap_remove(0));
@@ -119,7 +119,7 @@ pub(crate) fn prepare(
                 plan::has_replica(&new, TopicId::new(key.log.uuid()), index, node)
             })
         };
-        Ok(own.enter(incarnation, &is_replica, &|dir, voter| {
+        Ok(stopped_node.enter(incarnation, &is_replica, &|dir, voter| {
             remains.begin_anew(
                 &*fs,
                 dir,
@@ -133,7 +133,10 @@ pub(crate) fn prepare(
     Ok((report, execute))
 }
 
-fn read(own: &StoppedNode, disks: &Disks) -> Result<(Remains, Arc<MetadataImage>), RecoveryError> {
+fn read(
+    stopped_node: &StoppedNode,
+    disks: &Disks,
+) -> Result<(Remains, Arc<MetadataImage>), RecoveryError> {
     let (publisher, failure) = (Publisher::default(), Arc::new(OnceLock::new()));
     let noted = failure.clone();
     let mut machine = MetadataMachine::new(
@@ -142,7 +145,7 @@ fn read(own: &StoppedNode, disks: &Disks) -> Result<(Remains, Arc<MetadataImage>
             noted.get_or_init(|| error.clone());
         }),
     );
-    let remains = Remains::read(&*disks.raft, &own.raft_dir(), &mut machine)?;
+    let remains = Remains::read(&*disks.raft, &stopped_node.raft_dir(), &mut machine)?;
     match failure.get() {
         Some(error) => Err(RecoveryError::Entry(error.clone())),
         None => Ok((remains, publisher.image())),

@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::target::{self, Target};
 use crate::metadata::{MetadataImage, snapshot};
-use crate::node::directories::{format_cluster_id, parse_or_hash_cluster_id};
+use crate::node::directories::{cluster_uuid, format_cluster_id};
 
 /// Lists the backups, or restores one node.
 pub(crate) fn run(request: &RestoreRequest, progress: Progress) -> Result<RestoreOutcome> {
@@ -101,10 +101,8 @@ async fn restore(
     } else {
         target.resumable = jobs.iter().map(logs::Job::place).collect_tree();
         target.begin(
-            (
-                parse_or_hash_cluster_id(&chosen.backup.cluster_id),
-                incarnation,
-            ),
+            cluster_uuid(&chosen.backup.cluster_id),
+            incarnation,
             config.node_id,
             &[],
         )?;

@@ -109,7 +109,8 @@ impl Target {
     /// Locks and marks the directories. They take the `ids` by which the metadata place the replicas, and otherwise new ones.
     pub(crate) fn begin(
         &mut self,
-        (cluster, incarnation): (Uuid, Uuid),
+        cluster: Uuid,
+        incarnation: Uuid,
         node: BrokerId,
         ids: &[Option<DirectoryId>],
     ) -> Result<()> {

@@ -43,7 +43,7 @@ fn picture(count: i32, lasts: i64, delay: impl Fn(i32, i32, Port, i64) -> Option
     let all: BTreeSet<_> = (1..=count).map(id).collect();
     nodes.retain(|to, _| *to == 1 || delay(1, *to, Port::Quorum, lasts).is_some());
     Picture {
-        by: nodes
+        observations: nodes
             .iter()
             .map(|(node, it)| (id(*node), it.observations()))
             .collect(),
@@ -136,7 +136,8 @@ fn the_leader_hands_over_only_to_a_voter_that_works_with_more_brokers() {
 
 #[test]
 fn a_sidelined_node_returns_after_a_stable_period_that_grows_with_each_relapse() {
-    let (mut chart, mut sidelined, mut changes) = (Chart::new(MonoMillis::ZERO), None, Vec::new());
+    let (mut history, mut sidelined, mut changes) =
+        (AilmentHistory::new(MonoMillis::ZERO), None, Vec::new());
     for second in 0..300 {
         let is_sick = matches!(second, 0..=3 | 10..=20 | 40 | 100..=110);
         let symptoms = Symptoms {
@@ -144,7 +145,7 @@ fn a_sidelined_node_returns_after_a_stable_period_that_grows_with_each_relapse()
             is_heard: true,
             sidelined,
         };
-        let next = chart.note(
+        let next = history.note(
             MonoMillis::from_millis(second * 1000),
             symptoms,
             Duration::ZERO,
@@ -166,7 +167,7 @@ fn a_paused_node_blames_nobody() {
 fn a_disk_is_slow_only_if_it_has_been_much_faster() {
     for (best, expected) in [(5, vec![(3, Ailment::Slow)]), (150, vec![])] {
         let mut picture = blocked(3, 0, |_, _, _| false);
-        for (node, seen) in &mut picture.by {
+        for (node, seen) in &mut picture.observations {
             (seen.flush_ms, seen.best_flush_ms) = if *node == id(3) {
                 (Some(200), best)
             } else {
@@ -184,14 +185,14 @@ fn the_allowed_lag_does_not_protect_an_unreachable_leader() {
         (Ailment::Isolated, false),
         (Ailment::Slow, false),
     ] {
-        let mut chart = Chart::new(MonoMillis::ZERO);
+        let mut history = AilmentHistory::new(MonoMillis::ZERO);
         let symptoms = Symptoms {
             ailment: Some(ailment),
             is_heard: true,
             sidelined: None,
         };
         let [_, later] = [0, 10_000].map(|now| {
-            chart.note(
+            history.note(
                 MonoMillis::from_millis(now),
                 symptoms,
                 Duration::from_secs(30),
@@ -220,7 +221,7 @@ fn one_witness_keeps_a_node_sidelined_but_sidelines_nobody() {
 #[test]
 fn a_silent_node_counts_for_no_successor() {
     let mut picture = blocked(3, 5000, |from, to, _| from == 3 || to == 3);
-    picture.by.get_mut(&id(2)).unwrap().peers.insert(
+    picture.observations.get_mut(&id(2)).unwrap().peers.insert(
         3,
         Sight {
             is_silent: true,
@@ -233,7 +234,7 @@ fn a_silent_node_counts_for_no_successor() {
 /// Three pauses of 1.5 s sidelined a broker for half a minute.
 #[test]
 fn silences_sideline_nobody() {
-    let mut chart = Chart::new(MonoMillis::ZERO);
+    let mut history = AilmentHistory::new(MonoMillis::ZERO);
     for second in 0..60 {
         let symptoms = Symptoms {
             ailment: None,
@@ -241,7 +242,7 @@ fn silences_sideline_nobody() {
             sidelined: None,
         };
         let now = MonoMillis::from_millis(second * 1000);
-        assert_eq!(chart.note(now, symptoms, Duration::ZERO), None);
+        assert_eq!(history.note(now, symptoms, Duration::ZERO), None);
     }
 }
 

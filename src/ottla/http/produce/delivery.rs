@@ -70,7 +70,7 @@ impl Delivery<'_> {
         let began = clock::mono();
         loop {
             let leaders = self.due_by_leader(progress).into_keys();
-            let waits = join_all(leaders.map(|leader| self.ask_for_quota(leader))).await;
+            let waits = join_all(leaders.map(|leader| self.quota_wait_at(leader))).await;
             let Some(wait) = waits.into_iter().flatten().max().filter(|it| !it.is_zero()) else {
                 return Ok(());
             };
@@ -80,7 +80,7 @@ impl Delivery<'_> {
     }
 
     /// How long the user must wait at this leader. `None` if the leader does not say.
-    async fn ask_for_quota(&self, leader: Option<BrokerId>) -> Option<Duration> {
+    async fn quota_wait_at(&self, leader: Option<BrokerId>) -> Option<Duration> {
         let question = ProduceRequest {
             acks: ACKS_ALL,
             ..ProduceRequest::default()

@@ -13,7 +13,7 @@ use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
 use super::refusal::{Code, Refusal};
-use super::workers::Workers;
+use super::thread_pool::ThreadPool;
 use crate::clock;
 
 /// A deletion or a change of the subject's ACLs takes effect after this time.
@@ -63,7 +63,7 @@ impl Schemas {
         &self,
         question: &Question,
         client: &Client,
-        workers: &Workers,
+        thread_pool: &ThreadPool,
     ) -> Result<Option<Arc<RestEncoder>>, Refusal> {
         let NamedSchema::Text(text) = &question.named else {
             return Ok(None);
@@ -74,8 +74,8 @@ impl Schemas {
         let subject = question.subject.clone();
         let refusal = move |failure: SchemaFailure| refusal(&subject, failure);
         let format = question.format;
-        let asking = is_new_schema(client.clone(), &question.subject, format, text);
-        if !Box::pin(asking).await.map_err(&refusal)? {
+        let lookup = is_new_schema(client.clone(), &question.subject, format, text);
+        if !Box::pin(lookup).await.map_err(&refusal)? {
             return Ok(None);
         }
         let text = text.clone();
@@ -84,19 +84,19 @@ impl Schemas {
                 .map(Arc::new)
                 .map_err(refusal)
         };
-        workers.run(false, parse).await.map(Some)
+        thread_pool.run(false, parse).await.map(Some)
     }
 
     fn recall(&self, question: &Question) -> Option<Arc<RestEncoder>> {
-        let (asked, encoder) = self.remembered.lock().encoders.get(question).cloned()?;
-        (clock::mono().since(asked) < FRESH_FOR).then_some(encoder)
+        let (fetched_at, encoder) = self.remembered.lock().encoders.get(question).cloned()?;
+        (clock::mono().since(fetched_at) < FRESH_FOR).then_some(encoder)
     }
 
     pub(super) async fn encoder(
         &self,
         question: Question,
         client: &Client,
-        workers: &Workers,
+        thread_pool: &ThreadPool,
     ) -> Result<Arc<RestEncoder>, Refusal> {
         let now = clock::mono();
         if let Some(encoder) = self.recall(&question) {
@@ -118,7 +118,7 @@ impl Schemas {
         };
         let bytes = ENTRY_BYTES + given + fetched.size();
         let parse = move || fetched.parse().map(Arc::new).map_err(refusal);
-        let encoder = workers.run(false, parse).await?;
+        let encoder = thread_pool.run(false, parse).await?;
         let mut remembered = self.remembered.lock();
         if remembered.bytes + bytes > self.bytes_max {
             *remembered = Remembered::default();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::broker::Broker;
 use crate::broker::metrics::RequestKind;
 use crate::metadata::{MetadataDelta, MetadataImage, is_internal};
-use crate::monitor::activity::size_of_both_tiers;
+use crate::monitor::activity::size_with_remote_log;
 use crate::monitor::chronicle::{Reader, Sample, Values};
 use crate::monitor::history::History;
 use crate::monitor::{GroupLag, Monitor, logs};
@@ -147,7 +147,9 @@ impl Sizes {
                     return;
                 }
                 let bytes = match image.remote().log(key.topic, key.partition) {
-                    Some(remote) => size_of_both_tiers(broker, replica, remote, extent.end, local),
+                    Some(remote) => {
+                        size_with_remote_log(broker, replica, remote, extent.end, local)
+                    }
                     None => local,
                 };
                 if bytes > 0 {

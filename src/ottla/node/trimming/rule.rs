@@ -7,7 +7,7 @@ const TRIMMABLE_BYTES_MIN: u64 = 8 << 20;
 /// Free memory is returned to the operating system only if it amounts to at least the resident memory divided by this number.
 const TRIM_THRESHOLD_DIVISOR: u64 = 8;
 /// On a busy node, only one in this many periodic checks measures the heap.
-const CHECKS_PER_MEASUREMENT_WHILE_BUSY: u32 = 12;
+const BUSY_CHECKS_PER_MEASUREMENT: u32 = 12;
 
 /// A measurement of the heap, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -36,9 +36,9 @@ pub(super) struct TrimPolicy {
 impl TrimPolicy {
     /// Called at each periodic check. Returns whether to measure the allocated bytes this time. A busy node skips most measurements, and
     /// a small heap is not measured.
-    pub(super) fn decide_whether_to_measure_heap(&mut self, resident: u64, is_busy: bool) -> bool {
+    pub(super) fn on_check(&mut self, resident: u64, is_busy: bool) -> bool {
         self.checks_since_measurement = self.checks_since_measurement.saturating_add(1);
-        let is_due = !is_busy || self.checks_since_measurement >= CHECKS_PER_MEASUREMENT_WHILE_BUSY;
+        let is_due = !is_busy || self.checks_since_measurement >= BUSY_CHECKS_PER_MEASUREMENT;
         if !is_due || resident < TRIMMABLE_BYTES_MIN {
             return false;
         }
@@ -46,11 +46,8 @@ impl TrimPolicy {
         true
     }
 
-    pub(super) fn record_usage_and_decide_whether_to_trim(
-        &mut self,
-        heap: HeapUsage,
-        is_busy: bool,
-    ) -> bool {
+    /// Records a measurement, and returns whether to trim the heap.
+    pub(super) fn on_measurement(&mut self, heap: HeapUsage, is_busy: bool) -> bool {
         self.unreturnable_bytes = self.unreturnable_bytes.min(heap.unused_bytes());
         let worthwhile = TRIMMABLE_BYTES_MIN.max(heap.resident / TRIM_THRESHOLD_DIVISOR);
         let has_surplus = heap.unused_bytes() - self.unreturnable_bytes >= i128::from(worthwhile);
@@ -77,25 +74,25 @@ mod tests {
 
     #[test]
     fn the_heap_is_trimmed_once_after_an_allocation_burst() {
-        let mut trimming = TrimPolicy::default();
+        let mut policy = TrimPolicy::default();
         assert!(
-            !trimming.record_usage_and_decide_whether_to_trim(heap_in_mib(400, 390), false),
+            !policy.on_measurement(heap_in_mib(400, 390), false),
             "it is in use"
         );
-        assert!(trimming.record_usage_and_decide_whether_to_trim(heap_in_mib(400, 40), false));
-        trimming.note_trimmed(heap_in_mib(70, 40));
+        assert!(policy.on_measurement(heap_in_mib(400, 40), false));
+        policy.note_trimmed(heap_in_mib(70, 40));
         assert!(
-            !trimming.record_usage_and_decide_whether_to_trim(heap_in_mib(70, 40), false),
+            !policy.on_measurement(heap_in_mib(70, 40), false),
             "nothing more returns"
         );
-        assert!(trimming.record_usage_and_decide_whether_to_trim(heap_in_mib(70, 20), false));
+        assert!(policy.on_measurement(heap_in_mib(70, 20), false));
     }
 
     #[test]
     fn a_busy_node_is_seldom_measured_and_trims_only_if_memory_stays_free() {
-        let mut trimming = TrimPolicy::default();
-        let measured = (0..2 * CHECKS_PER_MEASUREMENT_WHILE_BUSY)
-            .filter(|_| trimming.decide_whether_to_measure_heap(400 << 20, true));
+        let mut policy = TrimPolicy::default();
+        let measured =
+            (0..2 * BUSY_CHECKS_PER_MEASUREMENT).filter(|_| policy.on_check(400 << 20, true));
         assert_eq!(measured.count(), 2);
         let heaps = [
             heap_in_mib(400, 40),
@@ -103,7 +100,7 @@ mod tests {
             heap_in_mib(400, 40),
             heap_in_mib(400, 40),
         ];
-        let trims = heaps.map(|heap| trimming.record_usage_and_decide_whether_to_trim(heap, true));
+        let trims = heaps.map(|heap| policy.on_measurement(heap, true));
         assert_eq!(trims, [false, false, false, true]);
     }
 }

@@ -203,7 +203,7 @@ pub(super) fn import(
                 {}
             })?;
         }
-        let (mut entries, mut said) = (Vec::new(), clock::mono());
+        let (mut entries, mut reported_at) = (Vec::new(), clock::mono());
         for (done, (job, result)) in (1..).zip(results) {
             match result? {
                 Verdict::Taken(log, groups) => {
@@ -218,9 +218,9 @@ pub(super) fn import(
                         .push(Finding::new(format!("partition {}", job.name()), &reason));
                 }
             }
-            if clock::mono() >= said.saturating_add(PROGRESS_EVERY) {
+            if clock::mono() >= reported_at.saturating_add(PROGRESS_EVERY) {
                 progress(done, jobs.len());
-                said = clock::mono();
+                reported_at = clock::mono();
             }
         }
         Ok(entries)

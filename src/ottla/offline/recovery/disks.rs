@@ -37,7 +37,7 @@ pub(super) struct StoppedNode {
 impl StoppedNode {
     pub(super) fn open(config: &NodeConfig, disks: &Disks) -> Result<Self, RecoveryError> {
         let metadata = directories::metadata_dir_index(config)?;
-        let cluster = directories::check_dirs_and_read_cluster_id(config, &*disks.storage)?;
+        let cluster = directories::survey_dirs(config, &*disks.storage)?;
         let cluster =
             cluster.ok_or_else(|| RecoveryError::NoCluster(config.metadata_dir.clone()))?;
         let cluster =

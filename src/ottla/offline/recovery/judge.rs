@@ -39,7 +39,7 @@ pub(super) struct Neighbour {
     pub(super) address: String,
     /// Whether `--lost` names the node of this address.
     pub(super) is_given_up: bool,
-    pub(super) presence: ProbeResult,
+    pub(super) probe_result: ProbeResult,
 }
 
 /// Why a node cannot rejoin through an address.
@@ -84,7 +84,7 @@ impl Own {
     ) -> Result<Vec<RecoveryError>, RecoveryError> {
         let voters = neighbours
             .iter()
-            .filter_map(|it| self.voter(quorum, &it.presence));
+            .filter_map(|it| self.voter(quorum, &it.probe_result));
         let votes = voters.collect::<BTreeSet<_>>().len();
         let has_own_vote = quorum.is_intact && quorum.voters.contains(&node_id(self.node));
         if votes > 0 && votes + usize::from(has_own_vote) > quorum.voters.len() / 2 {
@@ -95,14 +95,14 @@ impl Own {
     }
 
     /// The voter that is present, if it still has its log of this node's incarnation.
-    fn voter(&self, quorum: &OldQuorum<'_>, presence: &ProbeResult) -> Option<NodeId> {
+    fn voter(&self, quorum: &OldQuorum<'_>, probe_result: &ProbeResult) -> Option<NodeId> {
         let &ProbeResult::Node {
             node,
             directory,
             cluster,
             incarnation,
             is_initialized,
-        } = presence
+        } = probe_result
         else {
             return None;
         };
@@ -114,7 +114,7 @@ impl Own {
     }
 
     fn obstacle(&self, neighbour: Neighbour) -> Option<RecoveryError> {
-        match neighbour.presence {
+        match neighbour.probe_result {
             ProbeResult::Unknown(reason) if !neighbour.is_given_up => {
                 Some(RecoveryError::Unidentified(neighbour.address, reason))
             }

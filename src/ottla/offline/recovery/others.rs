@@ -16,7 +16,7 @@ use crate::metadata::{BrokerId, Publisher};
 use crate::node::StartError;
 use crate::security::Security;
 
-fn ask(
+fn probe(
     config: &NodeConfig,
     addresses: Vec<String>,
 ) -> Result<Vec<(String, ProbeResult)>, StartError> {
@@ -50,16 +50,16 @@ fn addresses(config: &NodeConfig, remains: &Remains) -> BTreeMap<String, Option<
 /// The nodes that stand in the way of a recovery. It is an error if they are a majority of the voters.
 pub(super) fn obstacles(
     request: &RecoveryRequest,
-    own: &StoppedNode,
+    stopped_node: &StoppedNode,
     remains: &Remains,
 ) -> Result<Vec<RecoveryError>, RecoveryError> {
     let addresses = addresses(&request.config, remains);
     let mut neighbours = Vec::new();
-    for (address, presence) in ask(&request.config, addresses.keys().cloned().collect())? {
+    for (address, probe_result) in probe(&request.config, addresses.keys().cloned().collect())? {
         neighbours.push(Neighbour {
             is_given_up: addresses[&address].is_some_and(|id| request.lost.contains(&id.get())),
             address,
-            presence,
+            probe_result,
         });
     }
     let quorum = OldQuorum {
@@ -67,30 +67,30 @@ pub(super) fn obstacles(
         voters: &remains.voters,
         is_intact: remains.damage.is_empty(),
     };
-    facts(&request.config, own).obstacles(&quorum, neighbours)
+    facts(&request.config, stopped_node).obstacles(&quorum, neighbours)
 }
 
 /// The incarnation of the recovered node at `address`.
 pub(super) fn incarnation_at(
     config: &NodeConfig,
-    own: &StoppedNode,
+    stopped_node: &StoppedNode,
     address: &str,
 ) -> Result<Uuid, RecoveryError> {
-    let answer = ask(config, vec![address.to_owned()])?.pop();
-    let presence = answer.map_or(ProbeResult::Nobody, |(_, presence)| presence);
-    let verdict = facts(config, own).rejoin(&presence);
+    let answer = probe(config, vec![address.to_owned()])?.pop();
+    let probe_result = answer.map_or(ProbeResult::Nobody, |(_, probe_result)| probe_result);
+    let verdict = facts(config, stopped_node).rejoin(&probe_result);
     verdict.map_err(|problem| RecoveryError::Rejoin {
         address: address.to_owned(),
         problem,
     })
 }
 
-fn facts(config: &NodeConfig, own: &StoppedNode) -> Own {
+fn facts(config: &NodeConfig, stopped_node: &StoppedNode) -> Own {
     Own {
         node: config.node_id,
-        cluster: own.cluster,
-        incarnation: own.incarnation(),
-        is_unfinished: own.is_unfinished(),
+        cluster: stopped_node.cluster,
+        incarnation: stopped_node.incarnation(),
+        is_unfinished: stopped_node.is_unfinished(),
         knows_peers: config.peers.len() >= 2 || !config.membership.join.is_empty(),
     }
 }

@@ -133,7 +133,7 @@ pub(super) async fn restore(
         progress,
         all_bytes: jobs.iter().map(|it| it.log.copy.bytes).sum(),
         done_bytes: Cell::new(0),
-        said: Cell::new(clock::mono()),
+        reported_at: Cell::new(clock::mono()),
     };
     let all = stream::iter(jobs).map(|job| downloads.restore(job).map(move |result| (job, result)));
     let (mut results, mut written) = (all.buffer_unordered(LOG_COUNT), Written::default());
@@ -184,13 +184,13 @@ struct Downloads<'a> {
     progress: Progress,
     all_bytes: u64,
     done_bytes: Cell<u64>,
-    said: Cell<MonoMillis>,
+    reported_at: Cell<MonoMillis>,
 }
 
 impl Downloads<'_> {
     /// Returns `None` if no file was written.
     async fn restore(&self, job: &Job<'_>) -> Result<Option<LogState>> {
-        self.check_tier(job.log)
+        self.check_remote_log(job.log)
             .await
             .map_err(|error| job.explain(error))?;
         let ((topic, partition), copy) = (job.log.key(), &job.log.copy);
@@ -245,15 +245,15 @@ impl Downloads<'_> {
         Ok(spawn_blocking(move || log.finish()).await??)
     }
 
-    async fn check_tier(&self, log: &LogBackup) -> Result<(), Error> {
-        let Some(tier) = log.tier.filter(|it| it.manifest.is_some()) else {
+    async fn check_remote_log(&self, log: &LogBackup) -> Result<(), Error> {
+        let Some(remote_log) = log.tier.filter(|it| it.manifest.is_some()) else {
             return Ok(());
         };
         let (topic, partition) = log.key();
         let directory = Directory::Tier(topic, partition);
         let mut missing: BTreeMap<_, _> = self
             .bucket
-            .objects(directory, &tier)
+            .objects(directory, &remote_log)
             .await?
             .iter()
             .map(|(name, size)| (name.to_string(), *size))
@@ -274,9 +274,9 @@ impl Downloads<'_> {
 
     fn count(&self, bytes: u64) {
         self.done_bytes.update(|done| done + bytes);
-        if clock::mono() >= self.said.get().saturating_add(PROGRESS_EVERY) {
+        if clock::mono() >= self.reported_at.get().saturating_add(PROGRESS_EVERY) {
             (self.progress)(self.done_bytes.get(), self.all_bytes);
-            self.said.set(clock::mono());
+            self.reported_at.set(clock::mono());
         }
     }
 }

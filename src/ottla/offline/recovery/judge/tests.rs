@@ -54,10 +54,10 @@ fn obstacles(voter_count: u8, is_intact: bool, found: Vec<ProbeResult>) -> Strin
     let neighbours = found
         .into_iter()
         .enumerate()
-        .map(|(at, presence)| Neighbour {
+        .map(|(at, probe_result)| Neighbour {
             address: String::new(),
             is_given_up: at == 0,
-            presence,
+            probe_result,
         });
     let verdict = own().obstacles(&quorum, neighbours.collect());
     let errors = verdict.unwrap_or_else(|error| vec![error]);

@@ -10,9 +10,9 @@ use super::refusal::{Code, Refusal};
 const THREADS_MAX: usize = 4;
 
 #[derive(Debug)]
-pub(super) struct Workers(Arc<Semaphore>);
+pub(super) struct ThreadPool(Arc<Semaphore>);
 
-impl Workers {
+impl ThreadPool {
     pub(super) fn new() -> Self {
         Self(Arc::new(Semaphore::new(THREADS_MAX)))
     }

@@ -23,6 +23,9 @@ use crate::wire::envelope::{Answer, ForwardCall};
 use crate::wire::header::RequestHeader;
 use crate::wire::reader::Reader;
 
+/// The name of this module's logger. Operators may have configured it, so it does not follow the file's name.
+const LOG_TARGET: &str = "ottla::node::desk";
+
 /// Passes calls that arrive on this node's quorum listener to the controller or to the broker's request handlers.
 pub(super) struct BrokerCallService {
     service: ControllerService,
@@ -49,7 +52,7 @@ impl BrokerCallService {
         }
     }
 
-    pub(super) fn with_health_checks(self, checkups: Arc<Checkups>) -> Self {
+    pub(super) fn with_checkups(self, checkups: Arc<Checkups>) -> Self {
         self.service
             .find_processes_with(Arc::<Checkups>::downgrade(&checkups));
         Self {
@@ -119,7 +122,7 @@ impl BrokerConnection for ConnectionFromBroker {
             let call = match ForwardCall::decode(&body) {
                 Ok(call) => call,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot decode a request that another node has forwarded");
+                    tracing::warn!(target: LOG_TARGET, %error, "cannot decode a request that another node has forwarded");
                     return encode(&Answer::Unanswerable);
                 }
             };
@@ -137,7 +140,7 @@ impl BrokerConnection for ConnectionFromBroker {
 impl Drop for ConnectionFromBroker {
     fn drop(&mut self) {
         if let Some((broker, epoch)) = self.registered.get() {
-            tracing::debug!(%broker, "the connection of a broker has ended");
+            tracing::debug!(target: LOG_TARGET, %broker, "the connection of a broker has ended");
             self.service.suspect(broker, epoch);
         }
     }
