@@ -11,6 +11,9 @@ use crate::lab::secured::{ADMINISTRATOR, AUTHORIZER, PASSWORD};
 use crate::lab::{IDS, Lab, free_address, until_answer};
 use crate::mirror::downgrade;
 
+/// The status of a response, and its JSON body.
+type Reply = (u16, Value);
+
 /// The whole response. Each of the `headers` ends with a line break.
 fn send(socket: TcpStream, path: &str, headers: &str, body: &str) -> String {
     let head = format!(
@@ -20,23 +23,24 @@ fn send(socket: TcpStream, path: &str, headers: &str, body: &str) -> String {
     exchange(socket, &head, body)
 }
 
-fn parsed(response: &str) -> (u16, Value) {
+fn parsed(response: &str) -> Reply {
     let (status, body) = status_and_body(response);
     (status, serde_json::from_str(&body).unwrap())
 }
 
-pub(crate) fn post(lab: &Lab, path: &str, headers: &str, body: &str) -> (u16, Value) {
+pub(crate) fn post(lab: &Lab, path: &str, headers: &str, body: &str) -> Reply {
     parsed(&send(http_socket(lab.node(1)), path, headers, body))
 }
 
 /// A call of Confluent's REST Proxy.
-fn rest(lab: &Lab, topic: &str, format: &str, body: &Value) -> (u16, Value) {
+fn rest(lab: &Lab, topic: &str, format: &str, body: &Value) -> Reply {
     let header = format!("Content-Type: application/vnd.kafka.{format}.v2+json\r\n");
     post(lab, &format!("/topics/{topic}"), &header, &body.to_string())
 }
 
 #[track_caller]
-fn assert_refused((status, answer): &(u16, Value), code: u16, advice: &str) {
+fn assert_refused(reply: &Reply, code: u16, advice: &str) {
+    let (status, answer) = reply;
     let is_expected = answer["error_code"] == code
         && code.to_string().starts_with(&status.to_string())
         && answer["message"].as_str().unwrap().contains(advice);

@@ -94,8 +94,8 @@ fn a_problem_that_the_user_may_not_see_is_not_checked() {
             "num.io.threads=8",
         ],
     );
-    let bob = ("bob", "the password of bob");
-    lab.write("bob.txt", bob.1);
+    let password_of_bob = "the password of bob";
+    lab.write("bob.txt", password_of_bob);
     for line in [
         "cluster health --wait",
         "user create bob --new-password-file bob.txt",
@@ -110,7 +110,7 @@ fn a_problem_that_the_user_may_not_see_is_not_checked() {
         || lab.admin_json("cluster health --wait"),
         |it| it["problems"].as_array().unwrap().len() == 2,
     );
-    let health = report(&lab.try_as(bob, "cluster health --wait --json", ""));
+    let health = report(&lab.try_as("bob", password_of_bob, "cluster health --wait --json", ""));
     assert_eq!(health["problems"], json!([]));
     let reason = health["not_checked"][0]["reason"].as_str().unwrap();
     assert!(

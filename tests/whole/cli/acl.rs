@@ -3,7 +3,7 @@
 use super::secured::{rows, secured};
 use crate::lab::Lab;
 
-const ALICE: (&str, &str) = ("alice", "wonder");
+const ALICE_PASSWORD: &str = "wonder";
 
 #[track_caller]
 fn assert_verdict(lab: &Lab, question: &str, verdict: &str) {
@@ -15,7 +15,8 @@ fn assert_verdict(lab: &Lab, question: &str, verdict: &str) {
 #[test]
 fn the_shortcuts_are_what_a_producer_and_a_consumer_need() {
     let lab = secured(&[]);
-    lab.try_admin("user create alice", ALICE.1).succeeded();
+    lab.try_admin("user create alice", ALICE_PASSWORD)
+        .succeeded();
     lab.admin("topic create orders");
     for line in [
         "produce orders",
@@ -24,10 +25,12 @@ fn the_shortcuts_are_what_a_producer_and_a_consumer_need() {
         "acl list",
         "cluster status",
     ] {
-        lab.try_as(ALICE, line, "a\n")
+        lab.try_as("alice", ALICE_PASSWORD, line, "a\n")
             .assert_failed(&["ottla acl check"]);
     }
-    let health = lab.try_as(ALICE, "cluster health", "").stdout();
+    let health = lab
+        .try_as("alice", ALICE_PASSWORD, "cluster health", "")
+        .stdout();
     assert!(health.contains("ottla acl check"), "{health}");
     let added =
         lab.admin("acl add --allow alice --producer --topic ord --transactional-id t --prefixed");
@@ -42,14 +45,20 @@ fn the_shortcuts_are_what_a_producer_and_a_consumer_need() {
         ]
     );
     assert_eq!(lab.admin("acl list"), added);
-    lab.try_as(ALICE, "produce orders", "a\n").succeeded();
+    lab.try_as("alice", ALICE_PASSWORD, "produce orders", "a\n")
+        .succeeded();
     lab.admin("acl add --allow User:alice --consumer --topic orders --group g");
-    let read = lab.try_as(ALICE, "consume orders -g g --from-beginning -n 1", "");
+    let read = lab.try_as(
+        "alice",
+        ALICE_PASSWORD,
+        "consume orders -g g --from-beginning -n 1",
+        "",
+    );
     assert_eq!(read.succeeded(), "a\n");
-    lab.try_as(ALICE, "consume orders -g other -e", "")
+    lab.try_as("alice", ALICE_PASSWORD, "consume orders -g other -e", "")
         .assert_failed(&["ottla acl check"]);
     lab.admin("acl add --deny alice --host 127.0.0.0/8 --operation write --topic *");
-    lab.try_as(ALICE, "produce orders", "b\n")
+    lab.try_as("alice", ALICE_PASSWORD, "produce orders", "b\n")
         .assert_failed(&["ottla acl check"]);
 }
 

@@ -84,7 +84,7 @@ fn a_secured_cluster_is_exported_and_applied_to_an_empty_one() {
     }
     assert!(
         target
-            .try_as(("shop", "second"), "topic list", "")
+            .try_as("shop", "second", "topic list", "")
             .succeeded()
             .contains("shop.orders")
     );
@@ -93,7 +93,8 @@ fn a_secured_cluster_is_exported_and_applied_to_an_empty_one() {
     target.admin("acl add --allow shop --operation all --cluster");
     target.write("owns.toml", "owns.acls = '*'");
     let refused = target.try_as(
-        ("shop", "second"),
+        "shop",
+        "second",
         "apply owns.toml files/acls.toml --yes --allow delete",
         "",
     );
@@ -227,7 +228,7 @@ fn a_restricted_export_manages_only_what_it_saw() {
     lab.admin("topic create orders hidden");
     lab.admin("user create alice --new-password-file pw.txt");
     lab.admin("acl add --allow alice --operation describe --topic orders");
-    let as_alice = |line: &str| lab.try_as(("alice", "first-secret"), line, "");
+    let as_alice = |line: &str| lab.try_as("alice", "first-secret", line, "");
     as_alice("export --only topics").assert_said(1, &["needs the permission DescribeConfigs"]);
     as_alice("queue describe jobs").assert_said(1, &["Describe on the group"]);
     let grant = "acl add --allow alice --operation describe-configs --topic orders";

@@ -65,7 +65,7 @@ fn a_user_without_rights_learns_nothing_about_the_node() {
 
     lab.write("bob.txt", "the password of bob");
     lab.admin("user create bob --new-password-file bob.txt");
-    let said = lab.try_as(("bob", "the password of bob"), "doctor", "");
+    let said = lab.try_as("bob", "the password of bob", "doctor", "");
     let said = said.succeeded();
     assert!(said.contains("CLUSTER_AUTHORIZATION_FAILED"), "{said}");
     assert!(said.contains("passed: connection\n"), "{said}");

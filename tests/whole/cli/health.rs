@@ -69,7 +69,7 @@ fn a_leader_that_has_lost_its_majority_says_so_everywhere() {
 fn a_refused_login_is_blamed_only_when_the_wait_is_over() {
     let mut lab = Lab::alone().with_keys();
     lab.listen("SASL_SSL", &[ADMINISTRATOR]);
-    let done = lab.try_as(("admin", "wrong"), "cluster health --wait --timeout 4s", "");
+    let done = lab.try_as("admin", "wrong", "cluster health --wait --timeout 4s", "");
     assert_eq!(done.code(), 10);
     assert!(
         done.stderr().contains("not accepted yet"),

@@ -124,7 +124,7 @@ fn spaces_around_a_password_are_named() {
     }
     let created = lab.try_admin("user create bob", "open sesame \n");
     assert!(created.stderr().contains("trailing spaces"));
-    lab.try_as(("bob", "open sesame "), "topic list", "")
+    lab.try_as("bob", "open sesame ", "topic list", "")
         .succeeded();
 }
 
@@ -222,7 +222,7 @@ fn the_nodes_secret_replaces_a_lost_password() {
     wrong.assert_failed(&["refused the login", "--secret-file"]);
     lab.try_with(&format!("{line} secret.txt"), &[], b"found")
         .succeeded();
-    lab.try_as(("admin", "found"), "acl list", "").succeeded();
+    lab.try_as("admin", "found", "acl list", "").succeeded();
 }
 
 /// Writes `jwks.json`, and `token.txt` for the user `robot`.

@@ -326,7 +326,8 @@ fn acl_check_agrees_with_the_registry_about_subjects() {
         lab.try_admin(&format!("acl check alice write subject:{subject}"), "")
             .assert_said(code, &[]);
         lab.try_as(
-            ("alice", "wonder"),
+            "alice",
+            "wonder",
             &format!("schema register {subject} - --format avro"),
             "\"int\"",
         )

@@ -94,8 +94,7 @@ impl Broker {
                 Fate::Refused(code) => code,
                 Fate::Unheard => return Reply::Unheard,
             };
-            let call = (header.api, header.version);
-            served.answer(writer, call, body, (code, address));
+            served.answer(writer, header.api, header.version, body, code, address);
             Reply::Answered
         });
         Self { address, world }
@@ -138,9 +137,11 @@ impl World {
     fn answer(
         &self,
         writer: &mut Writer,
-        (api, version): (ApiKey, i16),
+        api: ApiKey,
+        version: i16,
         body: &mut Reader<'_>,
-        (code, address): (ErrorCode, SocketAddr),
+        code: ErrorCode,
+        address: SocketAddr,
     ) {
         match api {
             ApiKey::Metadata => self.metadata(address).encode(writer, version),

@@ -33,7 +33,7 @@ impl Lab {
         serde_json::from_str(&self.admin(&format!("{line} --json"))).unwrap()
     }
 
-    pub(crate) fn try_as(&self, (user, password): (&str, &str), line: &str, input: &str) -> Done {
+    pub(crate) fn try_as(&self, user: &str, password: &str, line: &str, input: &str) -> Done {
         let line = format!("{line} --tls-ca ca.pem --user {user}");
         self.try_with(&line, &[("OTTLA_PASSWORD", password)], input.as_bytes())
     }

@@ -287,7 +287,7 @@ fn a_transaction_whose_id_is_hidden_is_not_called_hanging() {
         || lab.admin("consume t --from-beginning --exit"),
         |records| records == "open\n",
     );
-    let search = || lab.try_as(("bob", "password"), "txn list --hanging --topic t", "");
+    let search = || lab.try_as("bob", "password", "txn list --hanging --topic t", "");
     search().assert_failed(&["every transactional id"]);
     lab.admin("acl add --allow bob --operation describe --transactional-id * --cluster");
     assert_eq!(search().succeeded().lines().count(), 1);

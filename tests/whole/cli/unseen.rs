@@ -119,7 +119,7 @@ fn what_a_user_may_not_see_is_not_reported_as_absent() {
     lab.try_admin("user create bob", "password").succeeded();
     lab.try_admin("topic offsets t -p 0,9", "")
         .assert_said(0, &["partition 9"]);
-    let bob = |line| lab.try_as(("bob", "password"), line, "");
+    let bob = |line| lab.try_as("bob", "password", line, "");
     for line in [
         "topic list",
         "group list",
@@ -156,7 +156,7 @@ fn offsets_and_lags_say_that_they_leave_out_hidden_topics() {
     }
     lab.try_admin("user create bob", "password").succeeded();
     lab.admin("acl add --allow bob --group g --operation describe");
-    let bob = |line| lab.try_as(("bob", "password"), line, "");
+    let bob = |line| lab.try_as("bob", "password", line, "");
     bob("group export-offsets g").assert_failed(&["permission to describe"]);
     lab.admin("acl add --allow bob --topic open --operation describe");
     for line in [

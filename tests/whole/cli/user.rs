@@ -9,7 +9,7 @@ use crate::lab::Lab;
 fn logins(lab: &Lab, password: &str) -> [bool; 2] {
     ["SCRAM-SHA-256", "SCRAM-SHA-512"].map(|mechanism| {
         let line = format!("topic list --mechanism {mechanism}");
-        lab.try_as(("alice", password), &line, "").code() == 0
+        lab.try_as("alice", password, &line, "").code() == 0
     })
 }
 
@@ -59,7 +59,7 @@ fn what_is_no_password_or_no_user_is_refused() {
     lab.try_admin("user passwd alice", "x")
         .assert_failed(&["no user alice", "user create"]);
     lab.try_admin("user create alice", "x").succeeded();
-    let denied = lab.try_as(("alice", "x"), "user passwd admin", "y");
+    let denied = lab.try_as("alice", "x", "user passwd admin", "y");
     denied.assert_failed(&["CLUSTER_AUTHORIZATION_FAILED", "ottla acl check"]);
 }
 
@@ -69,8 +69,8 @@ fn the_administrator_stays_one_with_a_new_password() {
     lab.try_admin("user passwd admin --new-mechanism SCRAM-SHA-256", "a")
         .succeeded();
     let line = "user passwd admin --mechanism SCRAM-SHA-256 --new-mechanism SCRAM-SHA-512";
-    lab.try_as(("admin", "a"), line, "b").succeeded();
-    lab.try_as(("admin", "b"), "acl list", "").succeeded();
+    lab.try_as("admin", "a", line, "b").succeeded();
+    lab.try_as("admin", "b", "acl list", "").succeeded();
 }
 
 #[test]

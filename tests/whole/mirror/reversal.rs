@@ -269,7 +269,7 @@ fn switches_can_be_repeated_and_keep_the_rights_that_were_set_last() {
 }
 
 /// Returns a source, its promoted copy, and a consumer at the source that has read a record which the copy lacks.
-fn failover_with_a_member_beyond_the_cut() -> (Lab, Lab, Child) {
+fn failover_with_member_ahead() -> (Lab, Lab, Child) {
     let east = source();
     let west = mirror_of(&east);
     west.run("mirror promote m --force --yes", "");
@@ -286,7 +286,7 @@ fn failover_with_a_member_beyond_the_cut() -> (Lab, Lab, Child) {
 /// The source finishes the order of a switch that was killed. The next run failed with "already exists" if that happened after its start.
 #[test]
 fn a_switch_succeeds_if_another_run_reverses_the_source_first() {
-    let (east, west, member) = failover_with_a_member_beyond_the_cut();
+    let (east, west, member) = failover_with_member_ahead();
     let mut overtaken = west.background("mirror switch m --yes --json");
     let mut messages = BufReader::new(overtaken.stderr.as_mut().unwrap()).lines();
     assert!(messages.any(|line| line.unwrap().starts_with("waiting: the group g")));
@@ -305,7 +305,7 @@ fn a_switch_succeeds_if_another_run_reverses_the_source_first() {
 
 #[test]
 fn a_switch_waits_for_the_members_that_have_read_beyond_the_cut() {
-    let (_east, west, mut member) = failover_with_a_member_beyond_the_cut();
+    let (_east, west, mut member) = failover_with_member_ahead();
     let done = west.try_run("mirror switch m --yes --within 1s", "");
     member.kill().unwrap();
     member.wait().unwrap();

@@ -157,7 +157,7 @@ fn a_replica_without_a_log_confirms_a_loss() {
 }
 
 /// Node 1 leads with a hole at offset 60, and node 2, which has the only other replica, is down.
-fn damaged_while_the_other_is_down() -> Lab {
+fn damaged_without_donor() -> Lab {
     let mut lab = Lab::start_three();
     fill(&lab, &[1, 2]);
     lab.stop(1);
@@ -175,7 +175,7 @@ fn damaged_while_the_other_is_down() -> Lab {
 /// idle partition out, so node 1 never learned that it was aligned and never asked for its hole.
 #[test]
 fn offsets_are_not_skipped_while_a_replica_that_may_have_them_is_down() {
-    let mut lab = damaged_while_the_other_is_down();
+    let mut lab = damaged_without_donor();
     let (code, message) = skip(&lab, 1, false).unwrap_err();
     assert_eq!(code, ErrorCode::PolicyViolation);
     assert!(
@@ -194,7 +194,7 @@ fn offsets_are_not_skipped_while_a_replica_that_may_have_them_is_down() {
 
 #[test]
 fn force_skips_offsets_although_a_replica_is_down() {
-    let lab = damaged_while_the_other_is_down();
+    let lab = damaged_without_donor();
     assert_eq!(skip(&lab, 1, true), Ok(vec![(60, 61)]));
     assert_eq!(consumed(&lab), all_but(&[60]));
 }

@@ -13,7 +13,7 @@ use crate::lab::client::Client;
 use crate::lab::records::{PRODUCE_VERSION, batch, create, create_topic, produce, produce_request};
 use crate::lab::{assert_says, until};
 
-fn set(client: &mut Client, (kind, name): (&str, Option<&str>), key: &str, value: f64) {
+fn set(client: &mut Client, kind: &str, name: Option<&str>, key: &str, value: f64) {
     let entry = RequestedEntryData {
         entity: vec![RequestedEntityData {
             entity_type: kind.into(),
@@ -50,7 +50,8 @@ fn a_producer_over_its_quota_is_answered_and_then_not_read() {
     );
     set(
         &mut admin,
-        ("user", Some("bob")),
+        "user",
+        Some("bob"),
         "producer_byte_rate",
         100_000.0,
     );
@@ -91,12 +92,7 @@ fn a_consumer_over_its_quota_gets_nothing_on_a_new_connection_either() {
         produce(&mut connect(), "t", 1, &batch(&[&"x".repeat(200_000)])).0,
         ErrorCode::None
     );
-    set(
-        &mut connect(),
-        ("user", None),
-        "consumer_byte_rate",
-        1_000.0,
-    );
+    set(&mut connect(), "user", None, "consumer_byte_rate", 1_000.0);
     let request = FetchRequest {
         topics: vec![FetchTopic {
             topic: "t".into(),
@@ -123,7 +119,8 @@ fn partitions_beyond_the_quota_of_mutations_are_refused() {
     let connect = || Client::connect(node.address());
     set(
         &mut connect(),
-        ("client-id", None),
+        "client-id",
+        None,
         "controller_mutation_rate",
         1.0,
     );
@@ -155,7 +152,8 @@ fn connections_of_an_address_are_limited_in_rate_and_number() {
     let connect = || Client::connect(node.address());
     set(
         &mut connect(),
-        ("ip", Some("127.0.0.1")),
+        "ip",
+        Some("127.0.0.1"),
         "connection_creation_rate",
         1.0,
     );

@@ -72,7 +72,7 @@ fn status(lab: &Lab) -> Value {
 }
 
 fn logs_in(lab: &Lab, user: &str, password: &str) -> bool {
-    lab.try_as((user, password), "topic list", "").code() == 0
+    lab.try_as(user, password, "topic list", "").code() == 0
 }
 
 /// A deleted user logged in again after a switch, and so did a replaced password.
@@ -153,7 +153,7 @@ fn only_the_named_principal_gets_the_credentials_and_every_request_is_audited() 
     let mut lab = source();
     let over_tls = |lab: &Lab, user| export(lab.connect_tls(lab.address(1)), user);
     assert_eq!(over_tls(&lab, "mirror"), REFUSED);
-    lab.try_as(("mirror", PASSWORD), "user allow-export mirror", "")
+    lab.try_as("mirror", PASSWORD, "user allow-export mirror", "")
         .assert_failed(&["Alter"]);
     lab.admin("user allow-export mirror");
     assert_eq!(over_tls(&lab, "mirror"), ErrorCode::None);
