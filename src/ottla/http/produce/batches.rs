@@ -42,6 +42,7 @@ pub(super) fn no_partition(number: u32, count: usize) -> Refusal {
 impl Layout {
     fn partition(&self, record: &Record) -> Result<PartitionIndex, Refusal> {
         let count = self.partition_count;
+        debug_assert!(count > 0, "the topic has no partitions");
         let number = match (record.partition, &record.key) {
             (Some(named), _) => named.get().unsigned_abs(),
             (None, Some(key)) => partition_of_key(key, count),
@@ -105,6 +106,7 @@ impl Open {
     }
 
     fn close(self, partition: PartitionIndex) -> Result<Batch, BuildError> {
+        debug_assert!(!self.positions.is_empty(), "the batch has no records");
         Ok(Batch {
             partition,
             bytes: self.builder.build()?.into(),

@@ -22,6 +22,7 @@ pub(super) struct Load {
 
 /// The index of the connection to take, or `None` for a new one.
 pub(super) fn choose(loads: &[Load]) -> Option<usize> {
+    debug_assert!(loads.len() <= CONNECTIONS_MAX, "too many connections");
     let is_fitting = |it: &Load| it.has_same_destination && it.requests < IN_FLIGHT_MAX;
     if let Some(index) = loads.iter().position(is_fitting) {
         return Some(index);

@@ -219,6 +219,7 @@ struct Placement {
 
 impl Placement {
     fn new(nodes: &[i32], racks: BTreeMap<i32, String>) -> Self {
+        debug_assert!(!nodes.is_empty(), "the new cluster has no brokers");
         Self {
             loads: nodes.iter().map(|id| (*id, 0)).collect(),
             racks,
