@@ -58,7 +58,7 @@ pub async fn run(
         while let Ok(proposal) = proposals.try_recv() {
             queue_proposal(&mut waiting, proposal);
         }
-        let batch = drop_obsolete_and_select_proposals(&broker, &mut waiting);
+        let batch = take_next_proposals(&broker, &mut waiting);
         let count = batch.len();
         if count > 0
             && (!send_proposals(&broker, &channel, &mut waiting, batch).await
@@ -75,10 +75,7 @@ fn queue_proposal(waiting: &mut PendingProposals, proposal: IsrProposal) {
 }
 
 /// Returns the proposals for the next request. Obsolete proposals are dropped, and their replicas learn the outcome from the metadata.
-fn drop_obsolete_and_select_proposals(
-    broker: &Broker,
-    waiting: &mut PendingProposals,
-) -> Vec<IsrProposal> {
+fn take_next_proposals(broker: &Broker, waiting: &mut PendingProposals) -> Vec<IsrProposal> {
     let image = broker.metadata.image();
     let (mut batch, mut over) = (Vec::new(), Vec::new());
     for (key, proposal) in &*waiting {
@@ -239,7 +236,7 @@ pub fn answer(result: &PartitionData) -> Option<IsrAnswer> {
                 isr: isr.collect::<Option<_>>()?,
             })
         }
-        // The proposal has definitely not been applied. The controller raised the partition epoch when it rejected the ISR, so it cannot
+        // The proposal has definitely not been applied. The controller raised the partition epoch when it refused the ISR, so it cannot
         // accept a delayed copy of the request either.
         ErrorCode::IneligibleReplica => Some(IsrAnswer::NotApplied),
         ErrorCode::UnknownTopicId

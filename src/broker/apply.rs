@@ -22,7 +22,7 @@ use ottla_replica::request::Refusal;
 use ottla_replica::{PartitionChange, ReplicaKey, Replicas};
 use ottla_telemetry::steps;
 
-use super::{Broker, cordon, housekeeping};
+use super::{Broker, cordon, periodic_work};
 
 /// The parts of a broker that are needed to apply metadata to its replicas.
 #[derive(Clone, Copy, Debug)]
@@ -101,12 +101,12 @@ fn resolve_topic_config(
     }
 }
 
-/// Applies every published change and runs the periodic housekeeping, until the publisher is dropped.
+/// Applies every published change and runs the periodic work, until the publisher is dropped.
 pub async fn run(broker: Arc<Broker>, changes: Subscription) {
     broker.replicas.counters().steps.attach();
     tokio::select! {
         () = steps::timed("applying a change of the metadata to the replicas", apply_published_changes(&broker, changes)) => {}
-        () = steps::timed("retention, or the expiry of producers or followers", housekeeping::run(&broker)) => {}
+        () = steps::timed("retention, or the expiry of producers or followers", periodic_work::run(&broker)) => {}
     }
 }
 
@@ -128,7 +128,7 @@ async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
             cordon::apply_cordoned_dirs_setting(broker, &image);
         }
         apply(broker.here(), &delta, &image);
-        housekeeping::watch_handovers(broker, &delta);
+        periodic_work::watch_handovers(broker, &delta);
         if changes_broker_config(broker.id, &delta) {
             let live = LiveConfig::resolve(&broker.config_layers(&image, None));
             match live.check() {
@@ -194,8 +194,8 @@ pub fn apply(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     let mut configs = ConfigCache::new(here, image);
     reconfigure_replicas(&mut configs, delta);
     apply_partition_changes(&mut configs, delta);
-    report_inactive_brokers_to_local_leaders(here, delta, image.version());
-    report_offline_followers_to_local_leaders(here, delta, image);
+    report_inactive_brokers(here, delta, image.version());
+    report_offline_followers(here, delta, image);
 }
 
 fn has_local_replica(here: Here<'_>, partition: &PartitionImage) -> bool {
@@ -344,11 +344,7 @@ fn apply_partition_changes(configs: &mut ConfigCache<'_>, delta: &MetadataDelta)
 
 /// Tells this broker's leader replicas which other brokers have become inactive or have restarted. The high watermark then need not wait
 /// for followers on those brokers.
-fn report_inactive_brokers_to_local_leaders(
-    here: Here<'_>,
-    delta: &MetadataDelta,
-    now: ImageVersion,
-) {
+fn report_inactive_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVersion) {
     let is_active =
         |side: &Option<Arc<BrokerImage>>| side.as_ref().is_some_and(|broker| broker.is_active());
     let gone = delta.brokers.iter().filter(|(_, change)| {
@@ -367,11 +363,7 @@ fn report_inactive_brokers_to_local_leaders(
 
 /// Tells the leader replicas on this broker not to wait for unavailable followers. A follower is unavailable if its directory is offline,
 /// or if the controller keeps it out of the ISR (for a full disk, or a slow or unreachable broker).
-fn report_offline_followers_to_local_leaders(
-    here: Here<'_>,
-    delta: &MetadataDelta,
-    image: &MetadataImage,
-) {
+fn report_offline_followers(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     let tell = |topic: TopicId, index: PartitionIndex, partition: &PartitionImage| {
         if partition.leader != Some(here.id) {
             return;

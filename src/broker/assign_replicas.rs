@@ -1,8 +1,8 @@
 //! Reports a replica's data directory to the controller (`AssignReplicasToDirs`) whenever it differs from the directory in the metadata.
 //!
 //! - One request is in flight at a time. New reports wait for the next request.
-//! - A report is resent until the controller accepts it or rejects it as invalid. An accepted report is kept until the metadata show it.
-//! - A report is dropped if its replica is no longer in the metadata. The controller would reject such a report forever, which would block
+//! - A report is resent until the controller accepts it or refuses it as invalid. An accepted report is kept until the metadata show it.
+//! - A report is dropped if its replica is no longer in the metadata. The controller would refuse such a report forever, which would block
 //!   the valid reports in the queue (KAFKA-17190).
 
 use std::collections::BTreeMap;
@@ -134,7 +134,7 @@ impl Reports {
                 report.accepted_at = Some(at);
             }
             (ErrorCode::InvalidRequest, Some(report)) if report.directory == sent => {
-                // Drop the report, because the controller would reject a retry too.
+                // Drop the report, because the controller would refuse a retry too.
                 tracing::warn!(?key, directory = %sent, "the controller rejected the assignment of a replica to a data directory");
                 self.0.remove(&key);
             }
@@ -291,10 +291,8 @@ mod tests {
         outcome.image
     }
 
-    fn drop_obsolete_and_list_due_reports(
-        reports: &mut Reports,
-        image: &MetadataImage,
-    ) -> Vec<ReplicaKey> {
+    /// Drops the obsolete reports, and returns those that are due.
+    fn collect_due_reports(reports: &mut Reports, image: &MetadataImage) -> Vec<ReplicaKey> {
         reports.forget_what_is_over(image, local_broker_id());
         let due = reports.due(image, 2).into_iter();
         due.map(|(key, _)| key).collect()
@@ -305,13 +303,10 @@ mod tests {
         let image = image_with_topic(500, 2);
         let mut reports = Reports::default();
         reports.add(replica_key(500, 0), directory(7000));
-        assert!(
-            drop_obsolete_and_list_due_reports(&mut reports, &image).is_empty()
-                && reports.0.is_empty()
-        );
+        assert!(collect_due_reports(&mut reports, &image).is_empty() && reports.0.is_empty());
         reports.add(replica_key(500, 0), directory(8000));
         assert_eq!(
-            drop_obsolete_and_list_due_reports(&mut reports, &image),
+            collect_due_reports(&mut reports, &image),
             [replica_key(500, 0)]
         );
         // A report that was not accepted is due again.
@@ -319,7 +314,7 @@ mod tests {
         let busy = ErrorCode::OperationNotAttempted;
         reports.record_result(replica_key(500, 0), directory(8000), busy, now);
         assert_eq!(
-            drop_obsolete_and_list_due_reports(&mut reports, &image),
+            collect_due_reports(&mut reports, &image),
             [replica_key(500, 0)]
         );
         // `now` is the metadata version of `image`. If the controller accepted the report at a later version, `image` cannot show the
@@ -331,10 +326,10 @@ mod tests {
             ErrorCode::None,
             now.next(),
         );
-        assert!(drop_obsolete_and_list_due_reports(&mut reports, &image).is_empty());
+        assert!(collect_due_reports(&mut reports, &image).is_empty());
         reports.record_result(replica_key(500, 0), directory(8000), ErrorCode::None, now);
         assert_eq!(
-            drop_obsolete_and_list_due_reports(&mut reports, &image),
+            collect_due_reports(&mut reports, &image),
             [replica_key(500, 0)]
         );
         // The controller accepts the old report (directory 8000) after a new one (9000) was queued. The new report must still be sent.
@@ -346,7 +341,7 @@ mod tests {
             now.next(),
         );
         assert_eq!(
-            drop_obsolete_and_list_due_reports(&mut reports, &image),
+            collect_due_reports(&mut reports, &image),
             [replica_key(500, 0)]
         );
     }
@@ -380,9 +375,9 @@ mod tests {
             reports.add(replica_key(400, partition), directory(8000));
         }
         reports.add(replica_key(500, 1), directory(8000));
-        // Act as the controller, and reject each report for topic 400, which has been deleted.
+        // Act as the controller, and refuse each report for topic 400, which has been deleted.
         for _ in 0..3 {
-            for gone in drop_obsolete_and_list_due_reports(&mut reports, &image) {
+            for gone in collect_due_reports(&mut reports, &image) {
                 let unknown = ErrorCode::UnknownTopicId;
                 if gone.topic == replica_key(400, 0).topic {
                     reports.record_result(gone, directory(8000), unknown, image.version());
@@ -390,7 +385,7 @@ mod tests {
             }
         }
         assert_eq!(
-            drop_obsolete_and_list_due_reports(&mut reports, &image),
+            collect_due_reports(&mut reports, &image),
             [replica_key(500, 1)]
         );
     }

@@ -56,7 +56,7 @@ pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Ve
     let deadline = clock::mono().saturating_add(STORAGE_WAIT_TIMEOUT);
     for (position, backlog) in positions.iter().zip(&mut backlogs) {
         if backlog.records.is_some()
-            && let Some(key) = replica_key_if_next_record_is_tiered(&broker, position)
+            && let Some(key) = key_if_backlog_is_remote(&broker, position)
         {
             backlog.age_ms =
                 remote_chunk_age_ms(&broker, key, position.offset, deadline.since(clock::mono()))
@@ -67,10 +67,7 @@ pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Ve
 }
 
 /// Returns the partition's key if this broker leads it and the consumer's first unread record is only in the object store.
-fn replica_key_if_next_record_is_tiered(
-    broker: &Broker,
-    position: &Position,
-) -> Option<ReplicaKey> {
+fn key_if_backlog_is_remote(broker: &Broker, position: &Position) -> Option<ReplicaKey> {
     let replica = find_replica(broker, position)?;
     let first = broker.remote.log(replica.key())?.start.max(position.offset);
     let View::Led(led) = &**replica.view() else {

@@ -9,7 +9,7 @@ mod account;
 mod instances;
 mod otlp;
 mod series;
-mod terms;
+mod subscription;
 #[cfg(test)]
 mod tests;
 
@@ -27,8 +27,8 @@ use ottla_telemetry::holdings::{Holder, Kind, Size};
 
 use instances::Instances;
 pub(super) use instances::{Refusal, TelemetryPush};
-pub(super) use terms::Client;
-use terms::{MergedSubscription, Subscriptions};
+pub(super) use subscription::Client;
+use subscription::{MergedSubscription, Subscriptions};
 
 /// One broker's subscriptions, and the metrics that clients have pushed to it.
 #[derive(Debug)]
@@ -92,12 +92,13 @@ impl ClientMetrics {
         push: &TelemetryPush<'_>,
     ) -> Result<(), Refusal> {
         let key = client.instance_key();
-        let terms = {
+        let merged_subscription = {
             let mut instances = self.instances.lock();
             let subscriptions = self.subscriptions.load();
             instances.admit_push(clock::mono(), &subscriptions, client, push, self.size_max)?
         };
-        let (points, unread_count) = otlp::decode_points(push, self.size_max, &terms)?;
+        let (points, unread_count) =
+            otlp::decode_points(push, self.size_max, &merged_subscription)?;
         let account = Box::new(holder.hold(Kind::MetricSeries, Size::ZERO));
         let dropped_count = unread_count
             + self
@@ -122,8 +123,7 @@ impl ClientMetrics {
     pub fn snapshot(&self) -> Vec<ClientInstance> {
         let pushed = {
             let mut instances = self.instances.lock();
-            instances
-                .expire_and_list_instances_with_series(clock::mono(), &self.subscriptions.load())
+            instances.collect_live_series(clock::mono(), &self.subscriptions.load())
         };
         let shown = pushed
             .into_iter()

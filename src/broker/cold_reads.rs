@@ -15,7 +15,7 @@ use ottla_storage::{FileRange, LogView, Offset, ReadError, ReadLimits, fs};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::context::Context;
-use crate::workers::ThreadPool;
+use crate::thread_pool::ThreadPool;
 
 /// The maximum number of concurrent disk reads, not counting reads that have run for longer than `READ_PRESUMED_HUNG_AFTER`.
 const CONCURRENT_READS_MAX: usize = 64;

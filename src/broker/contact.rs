@@ -1,6 +1,6 @@
 //! Decides whether a broker may still assume that it leads its partitions, based on what it hears from other nodes (decision 0016).
 //!
-//! - A broker with *outdated* metadata rejects writes and does not serve committed offsets (invariant N1).
+//! - A broker with *outdated* metadata refuses writes and does not serve committed offsets (invariant N1).
 //! - The metadata are outdated if the controller's answers show that the broker no longer receives metadata changes. They are also outdated
 //!   if another node has newer metadata in which the broker is fenced.
 //! - A broker that merely cannot reach the controller keeps serving.
@@ -127,14 +127,14 @@ impl Contact {
 
     /// Called after a heartbeat, to detect that this broker's metadata has stopped advancing (`is_stale`). `own` is this broker's metadata
     /// version, and `controllers` is the controller's.
-    pub(super) fn record_own_and_controller_versions(
+    pub(super) fn record_heartbeat_versions(
         &self,
         now: MonoMillis,
         own: ImageVersion,
         controllers: ImageVersion,
     ) {
         self.update_staleness(|staleness| {
-            staleness.record_own_and_controller_versions(now, own, controllers);
+            staleness.record_heartbeat_versions(now, own, controllers);
         });
     }
 
@@ -199,7 +199,7 @@ impl Contact {
 
     /// If the process has just resumed from a pause, waits until the broker has caught up with the controller's metadata, for at most
     /// [`METADATA_CATCH_UP_WAIT_MAX`].
-    pub(super) async fn await_catch_up_after_process_pause(&self) {
+    pub(super) async fn await_catch_up_after_pause(&self) {
         let start = clock::mono();
         let mut now = start;
         while self.is_catching_up_after_pause(now) && now.since(start) < METADATA_CATCH_UP_WAIT_MAX

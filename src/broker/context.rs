@@ -143,7 +143,7 @@ pub struct Context {
     /// The client id from the request's header.
     pub client_id: Option<Rc<str>>,
     /// Set if forwarding the request to the controller has failed. The local handler then reports this error instead of retrying.
-    pub(crate) unanswered: Option<ControllerError>,
+    pub(crate) forward_error: Option<ControllerError>,
     /// The request's reservation in the memory budget for requests. Code that keeps the request's bytes after the response must also keep a
     /// clone of the reservation.
     pub(crate) holding: Option<Holding>,
@@ -173,7 +173,7 @@ impl Context {
             version: api.served().max,
             correlation_id: 0,
             client_id: None,
-            unanswered: None,
+            forward_error: None,
             holding: None,
         }
     }
@@ -215,20 +215,20 @@ impl Context {
         )
     }
 
-    /// Waits for the controller's `answer` for up to `timeout_ms`. Fails at once if the cluster is read-only and rejects this request, or
+    /// Waits for the controller's `answer` for up to `timeout_ms`. Fails at once if the cluster is read-only and refuses this request, or
     /// if forwarding the request to the controller has already failed.
     pub(crate) async fn await_controller<T>(
         &self,
         timeout_ms: i32,
         answer: impl Future<Output = Result<T, ControllerError>>,
     ) -> Result<T, ControllerCallError> {
-        if let Some(reason) = read_only::rejection_reason(self) {
+        if let Some(reason) = read_only::refusal_reason(self) {
             return Err(ControllerCallError {
                 code: ErrorCode::PolicyViolation,
                 message: reason.to_string(),
             });
         }
-        match self.unanswered {
+        match self.forward_error {
             Some(error) => Err(error.into()),
             None => self.broker.await_controller(timeout_ms, answer).await,
         }

@@ -1,11 +1,11 @@
 //! Sends this broker's own requests, and those that it forwards for clients, to the controller.
 //!
 //! The controller is the quorum's leader, so its id and address come from this node's view of the quorum. If that view is out of date,
-//! the node that receives the call rejects it, and may name the current leader.
+//! the node that receives the call refuses it, and may name the current leader.
 //!
 //! - If this node is the controller, its broker's calls are still encoded and passed to `ControllerService`, like calls from other nodes.
 //! - A call that reached no controller is retried until its timeout. A call that may have had an effect is not retried.
-//! - The connections run on the quorum's Tokio runtime, so that one busy request thread cannot delay the calls of other threads.
+//! - The connections run on the quorum's Tokio runtime, so that one busy data core cannot delay the calls of other threads.
 
 use std::error::Error;
 use std::fmt;
@@ -38,7 +38,7 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a forwarded request keeps waiting for the old leader's answer after the quorum's leader has changed. An answer may still
 /// come, because the request itself may have caused the change, as `TransferQuorum` does.
 const RESPONSE_TIMEOUT_AFTER_LEADER_CHANGE: Duration = Duration::from_secs(2);
-/// The value of `Inner::hint` when no `NotController` answer has suggested a leader to try next.
+/// The value of `Inner::leader_hint` when no `NotController` answer has suggested a leader to try next.
 const NO_LEADER_HINT: i32 = -1;
 
 /// The class of a call to another node. Each class has its own connection, so a slow call does not block calls of other classes.
@@ -142,9 +142,9 @@ struct Inner {
     runtime: Handle,
     /// The quorum leader named in the last `NotController` answer, or `NO_LEADER_HINT`. The next attempt to call the controller reads and
     /// clears it.
-    hint: AtomicI32,
+    leader_hint: AtomicI32,
     /// A counter for trying the quorum's members in rotation while no leader is known.
-    turn: AtomicUsize,
+    rotation: AtomicUsize,
     is_stopping: AtomicBool,
 }
 
@@ -173,8 +173,8 @@ impl ControllerChannel {
             carry,
             registration,
             runtime,
-            hint: AtomicI32::new(NO_LEADER_HINT),
-            turn: AtomicUsize::new(0),
+            leader_hint: AtomicI32::new(NO_LEADER_HINT),
+            rotation: AtomicUsize::new(0),
             is_stopping: AtomicBool::new(false),
         }))
     }
@@ -321,27 +321,25 @@ impl Inner {
                     Ok(bytes) => bytes,
                     Err(CarryError::NotSent(error)) => {
                         tracing::debug!(leader = %target.leader, error, "the controller is unreachable");
-                        self.hint.store(NO_LEADER_HINT, Ordering::Relaxed);
+                        self.leader_hint.store(NO_LEADER_HINT, Ordering::Relaxed);
                         return Ok(AttemptOutcome::Retry);
                     }
                     Err(CarryError::Unknown(error)) => {
                         tracing::debug!(leader = %target.leader, error, "no answer of the controller");
-                        self.hint.store(NO_LEADER_HINT, Ordering::Relaxed);
+                        self.leader_hint.store(NO_LEADER_HINT, Ordering::Relaxed);
                         return Err(Unanswered::OutcomeUnknown);
                     }
                 }
             }
         };
-        self.decode_answer_and_update_leader_hint(&bytes)
+        self.on_answer(&bytes)
     }
 
-    fn decode_answer_and_update_leader_hint(
-        &self,
-        bytes: &[u8],
-    ) -> Result<AttemptOutcome, Unanswered> {
+    /// Decodes the answer to a call, and updates `leader_hint`.
+    fn on_answer(&self, bytes: &[u8]) -> Result<AttemptOutcome, Unanswered> {
         if bytes.is_empty() {
             // An empty answer means that the other node is still starting.
-            self.hint.store(NO_LEADER_HINT, Ordering::Relaxed);
+            self.leader_hint.store(NO_LEADER_HINT, Ordering::Relaxed);
             return Ok(AttemptOutcome::Retry);
         }
         match Answer::decode(bytes) {
@@ -353,12 +351,12 @@ impl Inner {
                 body: body.to_vec(),
             })),
             Ok(Answer::NotController { leader }) => {
-                self.hint
+                self.leader_hint
                     .store(leader.unwrap_or(NO_LEADER_HINT), Ordering::Relaxed);
                 Ok(AttemptOutcome::Retry)
             }
             Ok(Answer::Stranger) => {
-                self.hint.store(NO_LEADER_HINT, Ordering::Relaxed);
+                self.leader_hint.store(NO_LEADER_HINT, Ordering::Relaxed);
                 Ok(AttemptOutcome::Retry)
             }
             Ok(Answer::Diverged) => Err(Unanswered::Diverged),
@@ -374,7 +372,7 @@ impl Inner {
     /// 3. The other members, in rotation. A node that was removed from the quorum needs this, because it no longer learns of new leaders.
     fn choose_target(&self) -> Option<Target> {
         let metrics = self.quorum.metrics();
-        let hint = self.hint.swap(NO_LEADER_HINT, Ordering::Relaxed);
+        let hint = self.leader_hint.swap(NO_LEADER_HINT, Ordering::Relaxed);
         let hint = u64::try_from(hint).ok().map(NodeId);
         let is_other = |node: &NodeId| *node != metrics.node;
         // Choose this node only if it is a voter: a leader that was removed from the quorum still considers itself the leader.
@@ -382,7 +380,7 @@ impl Inner {
         let anybody = || {
             let members = metrics.voters.keys().chain(metrics.observers.keys());
             let others: Vec<_> = members.copied().filter(is_other).collect();
-            let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+            let turn = self.rotation.fetch_add(1, Ordering::Relaxed);
             others.get(turn.checked_rem(others.len())?).copied()
         };
         let known = hint

@@ -1,6 +1,6 @@
 //! Serves the brokers' calls while this node is the controller. It decodes each call into a command, and encodes the result.
 //!
-//! - A call is rejected if it comes from another cluster, if it is addressed to another node, or if this node does not lead the quorum.
+//! - A call is refused if it comes from another cluster, if it is addressed to another node, or if this node does not lead the quorum.
 //! - If the sender and this node have different metadata at the same version, their Raft logs have diverged, and the sender must exit
 //!   (invariant M1).
 //! - The controller decides whether a command is accepted. This module only translates to and from the protocol.
@@ -75,13 +75,13 @@ pub struct Served {
 }
 
 /// Why a call gets no Kafka response.
-enum CallRejection {
+enum CallRefusal {
     NotController(Option<BrokerId>),
     Malformed(DecodeError),
     UnknownApi { key: i16, version: i16 },
 }
 
-impl From<DecodeError> for CallRejection {
+impl From<DecodeError> for CallRefusal {
     fn from(error: DecodeError) -> Self {
         Self::Malformed(error)
     }
@@ -116,9 +116,9 @@ impl ControllerService {
         let _ = self.0.processes.set(processes);
     }
 
-    /// Rejects the registration of a process that runs on a clone of a registered broker's disks. A clone has the broker's directory ids,
+    /// Refuses the registration of a process that runs on a clone of a registered broker's disks. A clone has the broker's directory ids,
     /// just like a restarted broker. To tell them apart, the controller checks which process answers at the node's quorum address.
-    async fn reject_cloned_broker(&self, command: &RegisterBroker) -> Result<(), ErrorCode> {
+    async fn refuse_cloned_broker(&self, command: &RegisterBroker) -> Result<(), ErrorCode> {
         let has_same_disk = self
             .0
             .metadata
@@ -163,7 +163,7 @@ impl ControllerService {
     }
 
     /// Checks that a call is meant for this cluster and node, that this node is the controller, and that the sender's metadata have not
-    /// diverged. Returns the rejection to send, or `None` if the checks pass.
+    /// diverged. Returns the refusal to send, or `None` if the checks pass.
     pub fn refusal(&self, envelope: &Envelope) -> Option<Answer<'static>> {
         if envelope.cluster != self.0.cluster || envelope.addressee != self.0.node.get() {
             return Some(Answer::Stranger);
@@ -215,14 +215,14 @@ impl ControllerService {
                 bytes: self.answered(&body),
                 broker,
             },
-            Err(CallRejection::NotController(leader)) => {
+            Err(CallRefusal::NotController(leader)) => {
                 let leader = leader.map(BrokerId::get);
                 Served {
                     bytes: encode(&Answer::NotController { leader }),
                     broker: None,
                 }
             }
-            Err(CallRejection::Malformed(error)) => {
+            Err(CallRefusal::Malformed(error)) => {
                 tracing::warn!(
                     sender = call.envelope.sender,
                     key = call.api_key,
@@ -231,7 +231,7 @@ impl ControllerService {
                 );
                 reply_to_unanswerable_call()
             }
-            Err(CallRejection::UnknownApi { key, version }) => {
+            Err(CallRefusal::UnknownApi { key, version }) => {
                 tracing::warn!(
                     sender = call.envelope.sender,
                     key,
@@ -246,11 +246,11 @@ impl ControllerService {
     async fn dispatch_call(
         &self,
         call: &BrokerCall<'_>,
-    ) -> Result<AcceptedBrokerAndResponse, CallRejection> {
+    ) -> Result<AcceptedBrokerAndResponse, CallRefusal> {
         let (key, version) = (call.api_key, call.api_version);
         let api = ControllerApi::from_code(key).filter(|api| api.served().contains(version));
         let mut reader = Reader::new(call.message);
-        match api.ok_or(CallRejection::UnknownApi { key, version })? {
+        match api.ok_or(CallRefusal::UnknownApi { key, version })? {
             ControllerApi::BrokerRegistration => {
                 let request = BrokerRegistrationRequest::decode(&mut reader, version)?;
                 let (broker, response) = self.handle_registration(&request).await?;
@@ -297,7 +297,7 @@ impl ControllerService {
     async fn handle_registration(
         &self,
         request: &BrokerRegistrationRequest<'_>,
-    ) -> Result<(Option<(BrokerId, BrokerEpoch)>, BrokerRegistrationResponse), CallRejection> {
+    ) -> Result<(Option<(BrokerId, BrokerEpoch)>, BrokerRegistrationResponse), CallRefusal> {
         let refused = |error_code| {
             let response = BrokerRegistrationResponse {
                 error_code,
@@ -311,7 +311,7 @@ impl ControllerService {
         let Some(command) = registration_command(request) else {
             return refused(ErrorCode::InvalidRegistration);
         };
-        if let Err(code) = self.reject_cloned_broker(&command).await {
+        if let Err(code) = self.refuse_cloned_broker(&command).await {
             return refused(code);
         }
         let broker = command.broker;
@@ -334,7 +334,7 @@ impl ControllerService {
     async fn handle_heartbeat(
         &self,
         request: &BrokerHeartbeatRequest,
-    ) -> Result<(Option<(BrokerId, BrokerEpoch)>, BrokerHeartbeatResponse), CallRejection> {
+    ) -> Result<(Option<(BrokerId, BrokerEpoch)>, BrokerHeartbeatResponse), CallRefusal> {
         let refused = |error_code| {
             let response = BrokerHeartbeatResponse {
                 error_code,
@@ -409,7 +409,7 @@ impl ControllerService {
     async fn alter_partition(
         &self,
         request: &AlterPartitionRequest,
-    ) -> Result<AlterPartitionResponse, CallRejection> {
+    ) -> Result<AlterPartitionResponse, CallRefusal> {
         let refused = |error_code| {
             Ok(AlterPartitionResponse {
                 error_code,
@@ -443,7 +443,7 @@ impl ControllerService {
     async fn handle_assign_replicas_to_dirs(
         &self,
         request: &AssignReplicasToDirsRequest,
-    ) -> Result<AssignReplicasToDirsResponse, CallRejection> {
+    ) -> Result<AssignReplicasToDirsResponse, CallRefusal> {
         let refused = |error_code| {
             Ok(AssignReplicasToDirsResponse {
                 error_code,
@@ -469,7 +469,10 @@ impl ControllerService {
         };
         match classify_controller_error(self.0.controller.assign_replicas(command).await)? {
             Ok(Ok(assigned)) => Ok(AssignReplicasToDirsResponse {
-                directories: assigned.into_iter().map(directory_response_entry).collect(),
+                directories: assigned
+                    .into_iter()
+                    .map(|(id, topics)| directory_response_entry(id, topics))
+                    .collect(),
                 ..AssignReplicasToDirsResponse::default()
             }),
             Ok(Err(_)) => refused(ErrorCode::StaleBrokerEpoch),
@@ -480,7 +483,7 @@ impl ControllerService {
     async fn allocate_producer_ids(
         &self,
         request: &AllocateProducerIdsRequest,
-    ) -> Result<AllocateProducerIdsResponse, CallRejection> {
+    ) -> Result<AllocateProducerIdsResponse, CallRefusal> {
         let refused = |error_code| {
             Ok(AllocateProducerIdsResponse {
                 error_code,
@@ -508,10 +511,10 @@ impl ControllerService {
 /// the inner result.
 fn classify_controller_error<T>(
     answer: Result<T, ControllerError>,
-) -> Result<Result<T, ErrorCode>, CallRejection> {
+) -> Result<Result<T, ErrorCode>, CallRefusal> {
     match answer {
         Ok(outcome) => Ok(Ok(outcome)),
-        Err(ControllerError::NotController { leader }) => Err(CallRejection::NotController(leader)),
+        Err(ControllerError::NotController { leader }) => Err(CallRefusal::NotController(leader)),
         Err(error) => Ok(Err(ControllerCallError::from(error).code)),
     }
 }
@@ -607,7 +610,8 @@ pub fn partition_data(
 }
 
 fn directory_response_entry(
-    (id, topics): (DirectoryId, Vec<(TopicId, Vec<AssignedReplica>)>),
+    id: DirectoryId,
+    topics: Vec<(TopicId, Vec<AssignedReplica>)>,
 ) -> assign_replicas_to_dirs::DirectoryData {
     let partition = |(partition_index, result): AssignedReplica| {
         let error_code = match result {

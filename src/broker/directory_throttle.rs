@@ -1,4 +1,4 @@
-//! Removes the throttle on replica moves between this broker's log directories once the moves have finished. The broker has to request the
+//! Removes the throttle on replica moves between this broker's data directories once the moves have finished. The broker has to request the
 //! removal, because the controller cannot see when such moves finish.
 
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const BROKER_RESOURCE_TYPE: i8 = 4;
 /// Kafka's code of the config operation `SET`.
 const CONFIG_OPERATION_SET: i8 = 0;
 
-/// Removes the throttle on replica moves between this broker's log directories, each time that all such moves have finished.
+/// Removes the throttle on replica moves between this broker's data directories, each time that all such moves have finished.
 /// Run this task inside a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
     let resource = ConfigResource::Broker(broker.id);

@@ -4,7 +4,7 @@
 //! version in `cx.version`. The connection's later requests usually do not start until the handler has finished.
 //!
 //! Produce and Fetch do their own decoding and encoding, because they must wait without blocking later requests, and must avoid
-//! copying records. Expensive requests run on [other threads](super::aside).
+//! copying records. Expensive requests run on [other threads](super::long_requests).
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -26,11 +26,11 @@ use ottla_wire::private;
 use ottla_wire::reader::Reader;
 
 use super::Broker;
-use super::aside::LongRequestPool;
 use super::audit;
 use super::context::{Body, ConnectionContext, Context};
 use super::core::Core;
 use super::handler;
+use super::long_requests::LongRequestPool;
 use super::metrics::RequestKind;
 use super::quota::{QuotaMeter, count_as_f64, is_exempt_from_quotas};
 use super::reply::{CloseReason, Holding, Reply, Served, Service};
@@ -73,7 +73,7 @@ impl Dispatcher {
             version: header.version,
             correlation_id: header.correlation_id,
             client_id: client_id.clone(),
-            unanswered: None,
+            forward_error: None,
             holding,
         }
     }
@@ -174,12 +174,12 @@ impl Dispatcher {
         self.answer(frame.into()).await
     }
 
-    /// Returns the reason to reject a request on the quorum's listener, if any:
+    /// Returns the reason to refuse a request on the quorum's listener, if any:
     ///
     /// - Only brokers serve `api`.
     /// - The request requires a login, but the client is anonymous.
     /// - The node has not loaded the current ACLs yet.
-    fn reason_to_reject_on_quorum_listener(&self, api: ApiKey) -> Option<CloseReason> {
+    fn quorum_listener_refusal(&self, api: ApiKey) -> Option<CloseReason> {
         if !is_served_on_quorum_listener(api) {
             return Some(CloseReason::OnlyForBrokers(api));
         }
@@ -210,7 +210,7 @@ impl Dispatcher {
             Err(error) => return Reply::Close(error.into()),
         };
         if self.connection.is_to_quorum
-            && let Some(reason) = self.reason_to_reject_on_quorum_listener(header.api)
+            && let Some(reason) = self.quorum_listener_refusal(header.api)
         {
             return Reply::Close(reason);
         }
@@ -221,12 +221,12 @@ impl Dispatcher {
         if is_served {
             audit::route_and_audit(cx, body, route)
         } else {
-            handler::reject_unsupported_version(&cx, &body)
+            handler::refuse_unsupported_version(&cx, &body)
         }
     }
 }
 
-/// Decides whether to reject the request, forward it to the controller, or handle it on this node.
+/// Decides whether to refuse the request, forward it to the controller, or handle it on this node.
 fn route(cx: Context, body: Body) -> Reply {
     if cx.api == ApiKey::Metadata
         && cx.broker.contact.has_outdated_metadata()
@@ -246,7 +246,7 @@ fn route(cx: Context, body: Body) -> Reply {
 }
 
 /// Most requests of at least this size run on the threads of `LongRequestPool`. A large request can name many resources, so handling
-/// it on the network thread could delay that thread's other connections.
+/// it on the data core could delay that thread's other connections.
 const OFFLOADED_REQUEST_BYTES_MIN: usize = 8 << 10;
 /// A `JoinGroup` request of at least this size is handled in `LongRequestPool`. The threshold is low because even small requests add up
 /// to a large response: the group's leader receives the request data of every member.
@@ -393,10 +393,8 @@ fn is_exempt_from_forwarding(cx: &Context, body: &Body) -> bool {
         ApiKey::IncrementalAlterConfigs => {
             handler::incremental_alter_configs::changes_only_loggers(cx, body)
         }
-        ApiKey::UpdateFeatures => {
-            handler::update_features::is_rejected_without_forwarding(cx, body)
-        }
-        // Do not forward the following APIs if the feature level is too low for them, but reject the request on this node. The controller
+        ApiKey::UpdateFeatures => handler::update_features::is_refused_without_forwarding(cx, body),
+        // Do not forward the following APIs if the feature level is too low for them, but refuse the request on this node. The controller
         // may run an older release, which could not tell the client why the request fails.
         ApiKey::ElectReplica => handler::elect_replica::is_feature_level_too_low(cx),
         ApiKey::RestoreTopic | ApiKey::PurgeTopic | ApiKey::DeferTxnMarker => {
@@ -419,7 +417,7 @@ fn is_exempt_from_forwarding(cx: &Context, body: &Body) -> bool {
 /// Forwards a request to the controller, after validating any settings in it that name paths on this broker. If the request changes this
 /// broker's `cordoned.log.dirs`, also waits for the change to take effect.
 async fn check_local_paths_and_forward(cx: Context, body: Body) -> Reply {
-    if let Some(refusal) = handler::own_paths::reject_unusable_paths(&cx, &body).await {
+    if let Some(refusal) = handler::own_paths::refuse_unusable_paths(&cx, &body).await {
         return refusal;
     }
     let confirmation = handler::own_paths::wait_for_cordoned_dirs_change(&cx, &body);
@@ -428,7 +426,7 @@ async fn check_local_paths_and_forward(cx: Context, body: Body) -> Reply {
 }
 
 /// Forwards the request to the controller, or handles it locally if this node is the controller. If forwarding fails, the error is stored
-/// in `cx.unanswered`, and the local handler builds the response.
+/// in `cx.forward_error`, and the local handler builds the response.
 pub(super) async fn forward_or_handle_locally(mut cx: Context, body: Body) -> Reply {
     match cx
         .broker
@@ -436,7 +434,7 @@ pub(super) async fn forward_or_handle_locally(mut cx: Context, body: Body) -> Re
         .await
     {
         Some(Ok(answer)) => return reply_from_controller(&cx, &answer),
-        Some(Err(error)) => cx.unanswered = Some(error),
+        Some(Err(error)) => cx.forward_error = Some(error),
         None => {}
     }
     handle_locally(cx, body).settled().await

@@ -17,8 +17,8 @@
 //! The caller supplies the time, and the random numbers for session ids.
 
 mod last_fetch;
-mod line;
 mod partitions;
+mod queue;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -31,9 +31,9 @@ use ottla_storage::time::MonoMillis;
 use ottla_telemetry::holdings::{Hold, Holder, Kind, Size};
 
 pub(crate) use last_fetch::{LastFetchCache, LastFetchCacheBudget};
-use line::FetchQueue;
 pub use ottla_replica::grant::Grant;
 pub use partitions::{Offsets, Partitions, Place, Viewpoint};
+use queue::FetchQueue;
 
 /// When the cache is full, a new fetch session may evict an existing session in three cases:
 ///
@@ -167,7 +167,7 @@ pub struct PartitionAnswer {
     pub(crate) sent: Option<Sent>,
 }
 
-/// Why an incremental request is rejected. The response then has no partitions.
+/// Why an incremental request is refused. The response then has no partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
     #[error("no fetch session with this id")]
@@ -183,7 +183,7 @@ pub enum SessionError {
 pub struct Session {
     /// The partitions that the session fetches.
     pub partitions: Partitions,
-    line: FetchQueue,
+    queue: FetchQueue,
     is_closed: bool,
 }
 
@@ -195,13 +195,13 @@ impl Session {
 
     /// Whether the fetch at the front of the queue may wait for records.
     pub fn may_wait(&self) -> bool {
-        !self.is_closed() && !self.line.has_too_many_fetches()
+        !self.is_closed() && !self.queue.has_too_many_fetches()
     }
 
     /// Removes the answered fetch from the front of the session's queue, so that the next fetch can proceed. `bytes` is the size of the
     /// records in the response.
     pub fn end_turn(&mut self, bytes: u64) {
-        self.line.mark_oldest_fetch_answered(bytes);
+        self.queue.mark_oldest_fetch_answered(bytes);
     }
 }
 
@@ -224,7 +224,7 @@ impl Visit {
         let mut locked = session.lock();
         locked.partitions.replace_all(&ask.partitions);
         let (number, size) = (
-            locked.line.latest_fetch_number(),
+            locked.queue.latest_fetch_number(),
             locked.partitions.memory_bytes(),
         );
         drop(locked);
@@ -233,20 +233,20 @@ impl Visit {
 
     /// Locks the session. Returns `None` if this fetch has left the session's queue, for example because a later fetch superseded it.
     pub fn open(&self) -> Option<MutexGuard<'_, Session>> {
-        Some(self.session.lock()).filter(|session| session.line.contains(self.number))
+        Some(self.session.lock()).filter(|session| session.queue.contains(self.number))
     }
 
     /// Whether this fetch may read now: the session's earlier fetches are answered, and the follower's byte limit allows another response.
     pub(crate) fn may_read_now(&self) -> bool {
-        self.session.lock().line.may_read_now(self.number)
+        self.session.lock().queue.may_read_now(self.number)
     }
 
     /// Waits for this fetch's turn in the session's queue. Resolves to `true` when the fetch may read, or to `false` if it must be
-    /// rejected.
+    /// refused.
     pub fn poll_turn(&self, waker: &Waker) -> Poll<bool> {
         let session = &mut *self.session.lock();
         session
-            .line
+            .queue
             .poll_may_read(self.number, session.is_closed, waker)
     }
 }
@@ -385,13 +385,13 @@ impl SessionCache {
         }
         // Remove duplicates from the list of partitions to read. A request can add to the list without ever reading the partitions, for
         // example if it is throttled, so the list could otherwise keep growing.
-        partitions.prune_and_sort_partitions_to_read();
+        partitions.tidy_awake_list();
         partitions.wake_waiting_fetch();
         self.size = self.size - slot.size + partitions.memory_bytes();
         (slot.partition_count, slot.size) = (partitions.count(), partitions.memory_bytes());
         slot.update_memory_charge();
         (slot.next_epoch, slot.last_used) = (epoch_after(ask.session_epoch), now);
-        let number = session.line.enqueue(ask.grant);
+        let number = session.queue.enqueue(ask.grant);
         drop(session);
         if slot.partition_count == 0 {
             self.close(ask.session_id);
@@ -491,7 +491,7 @@ impl SessionCache {
             self.size -= slot.size;
             let mut session = slot.session.lock();
             session.is_closed = true;
-            session.line.wake_all();
+            session.queue.wake_all();
             session.partitions.wake_waiting_fetch();
         }
     }

@@ -114,10 +114,10 @@ use super::reply::Reply;
 
 /// Answers a request in an unsupported version with an error. This is called only for `Produce` v0 to v2, and for an `ApiVersions` request
 /// that is newer than this broker supports.
-pub(crate) fn reject_unsupported_version(cx: &Context, body: &Body) -> Reply {
+pub(crate) fn refuse_unsupported_version(cx: &Context, body: &Body) -> Reply {
     match cx.api {
         ApiKey::ApiVersions => api_versions::unsupported_version_reply(cx),
-        ApiKey::Produce => produce::reject_unsupported_version(cx, body),
+        ApiKey::Produce => produce::refuse_unsupported_version(cx, body),
         api => unreachable!("{api} is served in every version that it is read in"),
     }
 }

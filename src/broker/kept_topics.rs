@@ -35,12 +35,13 @@ const CONTROLLER_TIMEOUT_MS: i32 = 5000;
 /// Runs the tasks of this module, purging deleted topics and writing missing markers, until the node stops. Requires a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
     tokio::join!(
-        purge_expired_topics_and_write_deferred_txn_markers(&broker),
+        maintain_kept_topics(&broker),
         purge_when_disks_fill(&broker)
     );
 }
 
-async fn purge_expired_topics_and_write_deferred_txn_markers(broker: &Arc<Broker>) {
+/// Purges the kept topics that have expired, and writes the deferred transaction markers.
+async fn maintain_kept_topics(broker: &Arc<Broker>) {
     let mut versions = broker.metadata.versions();
     loop {
         let mut pause = EXPIRY_CHECK_INTERVAL;

@@ -10,7 +10,6 @@ pub mod admin;
 mod admin_error;
 pub mod alter_partition;
 pub mod apply;
-mod aside;
 pub mod assign_replicas;
 mod audit;
 pub mod authorize;
@@ -32,9 +31,9 @@ mod error_code;
 pub mod fetch_session;
 pub mod findings;
 pub mod handler;
-mod housekeeping;
 pub mod kept_topics;
 pub mod lifecycle;
+mod long_requests;
 pub mod members;
 pub mod metrics;
 pub mod mirrors;
@@ -42,6 +41,7 @@ mod own_loggers;
 mod partitions;
 pub mod pauses;
 pub mod peers;
+mod periodic_work;
 mod problems;
 pub mod purgatory;
 pub mod quota;
@@ -54,12 +54,12 @@ pub mod remote;
 pub mod repair;
 pub mod scrub;
 mod share;
+mod thread_pool;
 mod timer;
 pub mod transactions;
 pub mod unclean_recovery;
 pub mod vouch;
 mod wait;
-mod workers;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -77,19 +77,19 @@ use tokio::sync::{Semaphore, watch};
 
 use activity::Activity;
 use admin::Admin;
-use aside::LongRequestPool;
 use client_metrics::ClientMetrics;
 use cold_reads::DiskReadPool;
 use contact::Contact;
 use fetch_session::{LastFetchCacheBudget, SessionCache};
+use long_requests::LongRequestPool;
 use metrics::Metrics;
 use pauses::Pauses;
 use peers::Peers;
 use purgatory::Purgatory;
 use quota::Quotas;
 use recently_live::RecentlyLiveBrokers;
+use thread_pool::WorkerPools;
 use vouch::Pulses;
-use workers::WorkerPools;
 
 pub use error_code::ToErrorCode;
 pub use ottla_net::reply;
@@ -146,7 +146,7 @@ pub struct Broker {
     loans: OnceLock<tokio::sync::mpsc::Sender<repair::Loan>>,
     /// Access to the records that are only in the object store.
     pub remote: Arc<remote::Remote>,
-    marker_holds: OnceLock<tokio::sync::mpsc::Sender<transactions::MarkerPauseRequest>>,
+    marker_pauses: OnceLock<tokio::sync::mpsc::Sender<transactions::MarkerPauseRequest>>,
     /// The latest metadata version that has been applied to this broker's replicas.
     pub applied: watch::Sender<ImageVersion>,
     /// This process's broker epoch, once it has registered.
@@ -159,15 +159,15 @@ pub struct Broker {
     last_fetches: LastFetchCacheBudget,
     shares: share::ShareGroupsState,
     schemas: registry::SchemaRegistryState,
-    workers: WorkerPools,
-    cold_reads: DiskReadPool,
-    aside: LongRequestPool,
+    worker_pools: WorkerPools,
+    disk_reads: DiskReadPool,
+    long_requests: LongRequestPool,
     backlog_lookups: Arc<Semaphore>,
     recently_live: RecentlyLiveBrokers,
     all_topics: handler::metadata::AllTopicsCache,
-    losses: repair::LostRanges,
+    lost_ranges: repair::LostRanges,
     scrubber: scrub::Scrubber,
-    survey: Mutex<problems::ProblemCheckState>,
+    problem_checks: Mutex<problems::ProblemCheckState>,
     /// The problem to report for each internal topic whose creation has failed.
     missing_topics: Mutex<BTreeMap<&'static str, Problem>>,
 }
@@ -201,9 +201,9 @@ impl Broker {
             leader_throttle: throttle(config.live.leader_rate),
             follower_throttle: throttle(config.live.follower_rate),
             remote: Arc::new(remote::Remote::new(metadata.clone())),
-            marker_holds: OnceLock::new(),
+            marker_pauses: OnceLock::new(),
             schemas: registry::SchemaRegistryState::new(config.node_id, replicas.clone()),
-            survey: problems::ProblemCheckState::new(&replicas.counters().problems),
+            problem_checks: problems::ProblemCheckState::new(&replicas.counters().problems),
             missing_topics: Mutex::default(),
             id: config.node_id,
             security,
@@ -233,13 +233,13 @@ impl Broker {
             sessions: Mutex::new(SessionCache::new(session_count)),
             last_fetches: LastFetchCacheBudget::default(),
             shares: share::ShareGroupsState::default(),
-            workers: WorkerPools::default(),
-            cold_reads: DiskReadPool::default(),
-            aside: LongRequestPool::default(),
+            worker_pools: WorkerPools::default(),
+            disk_reads: DiskReadPool::default(),
+            long_requests: LongRequestPool::default(),
             backlog_lookups: Arc::new(Semaphore::new(backlog::CONCURRENT_LOOKUPS_MAX)),
             recently_live: RecentlyLiveBrokers::default(),
             all_topics: handler::metadata::AllTopicsCache::default(),
-            losses: repair::LostRanges::default(),
+            lost_ranges: repair::LostRanges::default(),
             scrubber: scrub::Scrubber::default(),
         }
     }

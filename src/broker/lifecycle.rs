@@ -70,7 +70,7 @@ pub enum Event {
     Failed,
     /// The broker is ready to serve clients. Logs that were not closed cleanly may still be waiting for recovery.
     Ready,
-    /// The result of a periodic health check of the request threads, the disks and the metadata. `true` means healthy.
+    /// The result of a periodic health check of the data cores, the disks and the metadata. `true` means healthy.
     Vouched(bool),
     /// A heartbeat should be sent at once, for example because a data directory has failed.
     Urgent,
@@ -120,13 +120,13 @@ pub struct Life {
     call: CallState,
     failures: u32,
     /// When the next registration or heartbeat must be sent to the controller.
-    next: MonoMillis,
+    next_call_at: MonoMillis,
     /// The deadline of the controlled shutdown.
     shutdown_deadline: Option<MonoMillis>,
     /// When a stopping broker gives up waiting for its leaderships to be handed over, and asks to be fenced instead.
     handover_deadline: Option<MonoMillis>,
     /// The time of the controller's last usable response, or the start of the controlled shutdown if that is later.
-    heard: MonoMillis,
+    last_response_at: MonoMillis,
 }
 
 impl Life {
@@ -140,10 +140,10 @@ impl Life {
             is_healthy: true,
             call: CallState::Idle,
             failures: 0,
-            next: now,
+            next_call_at: now,
             shutdown_deadline: None,
             handover_deadline: None,
-            heard: now,
+            last_response_at: now,
         }
     }
 
@@ -157,7 +157,7 @@ impl Life {
         if self.state == State::ShuttingDown {
             return None;
         }
-        let call = (self.call == CallState::Idle).then_some(self.next);
+        let call = (self.call == CallState::Idle).then_some(self.next_call_at);
         let patience = self
             .shutdown_deadline
             .map(|at| at.min(self.controller_response_deadline()));
@@ -171,7 +171,7 @@ impl Life {
             Event::Registered(_) => {
                 self.complete_controller_call(now);
                 self.is_registered = true;
-                self.next = now;
+                self.next_call_at = now;
             }
             Event::Beaten(standing) => {
                 let is_urgent = self.complete_controller_call(now);
@@ -181,12 +181,12 @@ impl Life {
                 } else {
                     self.heartbeat_delay(standing)
                 };
-                self.next = now.saturating_add(pause);
+                self.next_call_at = now.saturating_add(pause);
             }
             Event::Stale => {
                 self.complete_controller_call(now);
                 self.is_registered = false;
-                self.next = now;
+                self.next_call_at = now;
             }
             Event::Failed => self.back_off(now),
             Event::Ready => {
@@ -208,7 +208,7 @@ impl Life {
     /// Records that the controller has answered the call in flight. Returns whether the next heartbeat must be sent at once.
     fn complete_controller_call(&mut self, now: MonoMillis) -> bool {
         self.failures = 0;
-        self.heard = now;
+        self.last_response_at = now;
         std::mem::replace(&mut self.call, CallState::Idle) == CallState::InFlightThenUrgent
     }
 
@@ -245,7 +245,7 @@ impl Life {
         let factor = 1_u32.checked_shl(self.failures.min(16)).unwrap_or(u32::MAX);
         self.failures = self.failures.saturating_add(1);
         let pause = BACKOFF_MIN.saturating_mul(factor).min(BACKOFF_MAX);
-        self.next = now.saturating_add(pause);
+        self.next_call_at = now.saturating_add(pause);
     }
 
     /// Schedules the next call to the controller as early as possible. It does not shorten the back-off after a failed call.
@@ -253,7 +253,7 @@ impl Life {
         if self.call != CallState::Idle {
             self.call = CallState::InFlightThenUrgent;
         } else if self.failures == 0 {
-            self.next = now;
+            self.next_call_at = now;
         }
     }
 
@@ -267,7 +267,7 @@ impl Life {
                     patience.saturating_sub(patience / SHUTDOWN_FENCING_RESERVE_DIVISOR);
                 self.shutdown_deadline = Some(now.saturating_add(patience));
                 self.handover_deadline = Some(now.saturating_add(for_handovers));
-                self.heard = now;
+                self.last_response_at = now;
                 self.expedite_next_call(now);
             }
             State::PendingControlledShutdown | State::ShuttingDown => {}
@@ -279,7 +279,7 @@ impl Life {
     }
 
     fn controller_response_deadline(&self) -> MonoMillis {
-        self.heard
+        self.last_response_at
             .saturating_add(CONTROLLER_TIMEOUT_DURING_SHUTDOWN)
     }
 
@@ -290,7 +290,10 @@ impl Life {
         if self.state == State::PendingControlledShutdown && is_over {
             self.enter_state(State::ShuttingDown, effects);
         }
-        if self.state == State::ShuttingDown || self.call != CallState::Idle || now < self.next {
+        if self.state == State::ShuttingDown
+            || self.call != CallState::Idle
+            || now < self.next_call_at
+        {
             return;
         }
         self.call = CallState::InFlight;

@@ -95,7 +95,7 @@ pub struct Metrics {
     slow_ms: AtomicU64,
     /// Limits how many slow requests are logged per second. Holds the second of uptime in which the last slow request was seen, and the
     /// number of slow requests in that second.
-    slow_lines: Mutex<(u64, u32)>,
+    slow_log_window: Mutex<(u64, u32)>,
 }
 
 impl Metrics {
@@ -104,7 +104,7 @@ impl Metrics {
             shards: (0..SHARD_COUNT).map(|_| Shard::default()).collect(),
             cores: Mutex::default(),
             slow_ms: AtomicU64::new(slow_ms),
-            slow_lines: Mutex::default(),
+            slow_log_window: Mutex::default(),
         }
     }
 
@@ -203,7 +203,7 @@ impl Metrics {
     }
 
     fn try_take_slow_log_permit(&self) -> bool {
-        let mut lines = self.slow_lines.lock();
+        let mut lines = self.slow_log_window.lock();
         let second = clock::uptime().as_secs();
         *lines = (second, if lines.0 == second { lines.1 + 1 } else { 1 });
         lines.1 <= SLOW_REQUEST_LOGS_PER_SECOND

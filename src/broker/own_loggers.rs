@@ -19,7 +19,7 @@ pub(crate) async fn apply_log_levels_and_forward_rest(cx: Context, body: Body) -
     if !has_logger_resources(&cx, &body) {
         return forward_if_authorized(cx, body).await;
     }
-    let reply = Box::pin(split_request_and_merge_results(&cx, &body)).await;
+    let reply = Box::pin(handle_mixed_request(&cx, &body)).await;
     reply.unwrap_or(Reply::Close(CloseReason::UnreadableAnswer))
 }
 
@@ -36,7 +36,7 @@ fn is_logger_resource(resource: &AlterConfigsResource<'_>) -> bool {
 }
 
 /// Handles the loggers locally and forwards the other resources, then merges the results in the order of the request.
-async fn split_request_and_merge_results(cx: &Context, body: &Body) -> Option<Reply> {
+async fn handle_mixed_request(cx: &Context, body: &Body) -> Option<Reply> {
     let request = IncrementalAlterConfigsRequest::decode(&mut body.reader(), cx.version).ok()?;
     let part = |of_loggers: bool| {
         let mut part = request.clone();

@@ -141,7 +141,7 @@ pub(crate) fn find_replica_in_rack(
     partition.isr.iter().copied().find(is_nearby)
 }
 
-/// Returns a snapshot of a partition that this broker leads, after waiting for its log to open.
+/// Returns a view of a partition that this broker leads, after waiting for its log to open.
 ///
 /// `current_epoch` is the leader epoch that the client sent, or -1 for none.
 pub(crate) async fn find_leader_view(
@@ -178,7 +178,7 @@ pub(crate) async fn find_leader_replica_and_view(
     Ok((replica, led))
 }
 
-/// Returns the replica and a snapshot of a partition that this broker follows, after waiting for the log to open.
+/// Returns the replica and a view of a partition that this broker follows, after waiting for the log to open.
 /// Returns `None` if this broker is not a follower of the partition, or if the partition has no leader.
 pub(crate) async fn find_follower_replica_and_view(
     cx: &Context,
@@ -220,7 +220,7 @@ pub(crate) async fn await_local_leader(
     found.map_err(|missing| missing.error_code())
 }
 
-/// Rejects a client whose leader epoch differs from the one that this broker knows. An epoch of -1 is not checked.
+/// Refuses a client whose leader epoch differs from the one that this broker knows. An epoch of -1 is not checked.
 pub(crate) fn check_leader_epoch(known: LeaderEpoch, claimed: i32) -> Result<(), ErrorCode> {
     match LeaderEpoch::from_wire(claimed) {
         Some(claimed) if claimed < known => Err(ErrorCode::FencedLeaderEpoch),
@@ -229,9 +229,9 @@ pub(crate) fn check_leader_epoch(known: LeaderEpoch, claimed: i32) -> Result<(),
     }
 }
 
-/// Waits until the replica's log is open and the replica leads in `leader_epoch` or later. Returns a snapshot of the replica's state.
+/// Waits until the replica's log is open and the replica leads in `leader_epoch` or later. Returns a view of the replica's state.
 ///
-/// A snapshot from an earlier epoch must not be used. Another broker may have led in between, and reported higher offsets to clients.
+/// A view from an earlier epoch must not be used. Another broker may have led in between, and reported higher offsets to clients.
 pub(crate) async fn await_leader_view(
     cx: &Context,
     replica: &Arc<Replica>,

@@ -24,33 +24,33 @@ const PROBLEM_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The state that is kept between two checks of the node for problems.
 #[derive(Debug)]
 pub(crate) struct ProblemCheckState {
-    of_state: Reporter,
+    state_reporter: Reporter,
     /// Reports the problems that are derived from the metadata. Searching for them is expensive, so the search is repeated only when the
-    /// metadata change, or when this node becomes or stops being the controller (see `basis`).
-    of_metadata: Reporter,
+    /// metadata change, or when this node becomes or stops being the controller (see `last_checked`).
+    metadata_reporter: Reporter,
     /// The metadata version at the last check for problems, and whether this node was the controller at that check.
-    basis: Option<(ImageVersion, bool)>,
+    last_checked: Option<(ImageVersion, bool)>,
 }
 
 impl ProblemCheckState {
     pub(crate) fn new(list: &Problems) -> Mutex<Self> {
         Mutex::new(Self {
-            of_state: list.reporter(),
-            of_metadata: list.reporter(),
-            basis: None,
+            state_reporter: list.reporter(),
+            metadata_reporter: list.reporter(),
+            last_checked: None,
         })
     }
 }
 
 impl Broker {
-    /// Checks this node for problems, and returns all of them. The check may block on a disk, so do not call it on a request thread.
+    /// Checks this node for problems, and returns all of them. The check may block on a disk, so do not call it on a data core.
     pub fn problems(&self) -> Listing {
         let mut found = node::disk_problems(self);
-        let mut survey = self.survey.lock();
+        let mut checks = self.problem_checks.lock();
         let image = self.metadata.image();
         let is_controller = self.confirmed_quorum_leader() == Some(node_id(self.id));
-        let basis = Some((image.version(), is_controller));
-        if std::mem::replace(&mut survey.basis, basis) != basis {
+        let last_checked = Some((image.version(), is_controller));
+        if std::mem::replace(&mut checks.last_checked, last_checked) != last_checked {
             let mut derived = settings::node_setting_problems(self, &image);
             derived.extend(node::offline_replicas_problem(self, &image));
             derived.extend(share::problems::dead_letter_config_problems(self, &image));
@@ -59,12 +59,12 @@ impl Broker {
                 derived.extend(registry::schema_validation_problem(self, &image));
                 derived.extend(settings::cluster_setting_problems(self, &image, |_| true));
             }
-            survey.of_metadata.replace(derived, Vec::new());
+            checks.metadata_reporter.replace(derived, Vec::new());
         }
         // Check for a running log recovery before checking for damage. Otherwise a recovery could find damage and finish between the
         // checks, and the node would appear healthy.
         found.extend(node::log_recovery_problem(self));
-        found.extend(node::possible_data_loss_problem(self, &image));
+        found.extend(node::logs_in_doubt_problem(self, &image));
         found.extend(node::replica_problems(self));
         found.extend(node::stalled_writes_problem(self));
         found.extend(cleanup::blocked_cleanup_problems(self, &image));
@@ -81,7 +81,7 @@ impl Broker {
         let mut missing = self.missing_topics.lock();
         missing.retain(|name, _| image.topics().by_name(name).is_none());
         found.extend(missing.values().cloned());
-        survey.of_state.replace(found, Vec::new());
+        checks.state_reporter.replace(found, Vec::new());
         self.problem_list().list(self.id.get())
     }
 

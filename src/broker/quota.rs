@@ -42,7 +42,7 @@ pub struct Quotas {
     windows: QuotaWindows,
     /// The hasher that turns a quota type, user and client id into a key of `buckets`. Only the hash is stored, because a user name or
     /// client id can be 32 KiB long.
-    names: RandomState,
+    hasher: RandomState,
     buckets: Mutex<Buckets>,
     /// The sum of the throttle times that clients were given, in milliseconds.
     pub throttled_ms: Counter,
@@ -65,7 +65,7 @@ struct AppliedQuota {
 /// One connection's cached quotas and its current throttle.
 #[derive(Debug, Default)]
 pub struct Allowance {
-    found: Mutex<CachedClientQuotas>,
+    cached: Mutex<CachedClientQuotas>,
     /// When the latest throttle ends, in microseconds of uptime, or 0 if there is no throttle. `remaining_throttle` resets the field to 0
     /// once that time has passed.
     until: AtomicU64,
@@ -92,7 +92,7 @@ impl Quotas {
     pub(super) fn new(windows: QuotaWindows) -> Self {
         Self {
             windows,
-            names: RandomState::new(),
+            hasher: RandomState::new(),
             buckets: Mutex::default(),
             throttled_ms: Counter::default(),
         }
@@ -116,7 +116,7 @@ impl Quotas {
         buckets.remove_unused_if_due(now);
         let bucket = buckets
             .by_name
-            .entry(self.names.hash_one(name))
+            .entry(self.hasher.hash_one(name))
             .or_insert_with(|| {
                 Arc::new(Mutex::new(match key {
                     QuotaKey::ControllerMutationRate => {
@@ -209,10 +209,10 @@ impl QuotaMeter<'_> {
         }
         let user = principal::user_name(&self.connection.principal)?;
         let client_id = self.client_id.unwrap_or_default();
-        let mut found = self.connection.allowance.found.lock();
-        if found.digest != quotas.digest() || found.client_id != client_id {
+        let mut cached = self.connection.allowance.cached.lock();
+        if cached.digest != quotas.digest() || cached.client_id != client_id {
             let limits = QuotaKey::ALL.into_iter();
-            *found = CachedClientQuotas {
+            *cached = CachedClientQuotas {
                 digest: quotas.digest(),
                 client_id: client_id.to_owned(),
                 limits: limits
@@ -220,7 +220,7 @@ impl QuotaMeter<'_> {
                     .collect(),
             };
         }
-        found.limits.iter().find(|limit| limit.key == key).cloned()
+        cached.limits.iter().find(|limit| limit.key == key).cloned()
     }
 
     /// Deducts `amount` from the client's quota of type `key`, if there is such a quota.
@@ -313,7 +313,7 @@ impl Context {
 pub(super) struct ControllerMutationBudget<'a> {
     cx: &'a Context,
     /// The number of partitions that may still be created or deleted.
-    /// `None` means no limit: there is no quota, or the client is too old to understand a rejection and is throttled instead.
+    /// `None` means no limit: there is no quota, or the client is too old to understand a refusal and is throttled instead.
     left: Option<f64>,
     has_refused: bool,
 }
@@ -334,7 +334,7 @@ impl ControllerMutationBudget<'_> {
     }
 
     /// Charges the mutation quota for the partitions that were actually created or deleted. A client that understands
-    /// `THROTTLING_QUOTA_EXCEEDED` is throttled only if part of its request was rejected.
+    /// `THROTTLING_QUOTA_EXCEEDED` is throttled only if part of its request was refused.
     pub(super) fn charge_quota(self, partitions: u64) {
         let (meter, key) = (self.cx.quota_meter(), QuotaKey::ControllerMutationRate);
         if self.left.is_none() || self.has_refused {

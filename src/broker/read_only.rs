@@ -1,11 +1,11 @@
-//! Invariant X7: rejects clients' changes to a standby (a mirrored copy of another cluster), or to a cluster that was made read-only
+//! Invariant X7: refuses clients' changes to a standby (a mirrored copy of another cluster), or to a cluster that was made read-only
 //! (decision 0052). `refuses_api` lists the affected APIs.
 //!
 //! A switch that has made the cluster read-only can still be undone. Applications are then only *paused*: they get errors that their
 //! libraries retry or, in an open transaction, abort. The errors of a standby are final.
 //!
 //! This module does not check topic settings or schemas. The controller checks topic settings, because some of them can be changed on
-//! a standby. The schema registry rejects schema changes with its own error message.
+//! a standby. The schema registry refuses schema changes with its own error message.
 
 use ottla_metadata::MetadataImage;
 use ottla_metadata::mirror::ReadOnly;
@@ -16,15 +16,15 @@ use ottla_wire::header::OWN_CLIENT_ID;
 
 use crate::context::Context;
 
-/// If the request must be rejected because the cluster is read-only, returns why the cluster is read-only.
+/// If the request must be refused because the cluster is read-only, returns why the cluster is read-only.
 /// Call this function after authorization, so that an unauthorized client learns nothing about the cluster's state.
-pub(crate) fn rejection_reason(cx: &Context) -> Option<ReadOnly> {
-    rejection_reason_in_image(cx, &cx.broker.metadata.load())
+pub(crate) fn refusal_reason(cx: &Context) -> Option<ReadOnly> {
+    refusal_reason_in_image(cx, &cx.broker.metadata.load())
 }
 
-/// If the request must be rejected because the cluster is read-only, returns why the cluster is read-only. Unlike `rejection_reason`,
+/// If the request must be refused because the cluster is read-only, returns why the cluster is read-only. Unlike `refusal_reason`,
 /// this uses the given `image` instead of loading the current metadata.
-pub(crate) fn rejection_reason_in_image(cx: &Context, image: &MetadataImage) -> Option<ReadOnly> {
+pub(crate) fn refusal_reason_in_image(cx: &Context, image: &MetadataImage) -> Option<ReadOnly> {
     let reason = image.read_only()?;
     let copies_users = image.mirrors().site().user_export.is_some();
     (!cx.is_internal_request() && refuses_api(&reason, cx.api, copies_users)).then_some(reason)
@@ -38,7 +38,7 @@ pub(crate) fn only_pauses(cx: &Context) -> bool {
 
 /// The error with which a request is refused on its arrival. A paused client's writes pass, and are refused by [`write_error`].
 pub(crate) fn arrival_error(cx: &Context, image: &MetadataImage) -> Option<ErrorCode> {
-    rejection_reason_in_image(cx, image)?;
+    refusal_reason_in_image(cx, image)?;
     match (cx.api, only_pauses(cx)) {
         (ApiKey::Produce | ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit, true) => None,
         (ApiKey::OffsetCommit, true) => Some(ErrorCode::CoordinatorLoadInProgress),
@@ -67,11 +67,11 @@ pub(crate) fn write_error(cx: &Context, is_in_transaction: bool) -> ErrorCode {
     }
 }
 
-/// Whether a read-only cluster rejects requests of `api`. `copies_users` matters only for a standby cluster, and says whether the
+/// Whether a read-only cluster refuses requests of `api`. `copies_users` matters only for a standby cluster, and says whether the
 /// standby copies user credentials from its source cluster.
 ///
 /// `EndTxn` is allowed, so that open transactions can end. Requests to join a group pass this check, because the group coordinators
-/// reject them.
+/// refuse them.
 const fn refuses_api(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool {
     let is_standby = matches!(reason, ReadOnly::Standby(_));
     match api {
@@ -98,9 +98,9 @@ const fn refuses_api(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool
     }
 }
 
-/// Whether a client's change to a group's settings must be rejected because the cluster is read-only.
+/// Whether a client's change to a group's settings must be refused because the cluster is read-only.
 ///
-/// The general check, [`rejection_reason`], does not reject config requests, because a read-only cluster still allows changes to other
+/// The general check, [`refusal_reason`], does not refuse config requests, because a read-only cluster still allows changes to other
 /// settings, such as a broker's.
 pub(crate) fn refuses_group_config_changes(cx: &Context) -> bool {
     !cx.is_internal_request() && cx.broker.metadata.load().read_only().is_some()
@@ -110,7 +110,7 @@ pub(crate) fn refuses_group_config_changes(cx: &Context) -> bool {
 mod tests {
     use super::*;
 
-    /// Invariant X7: a read-only cluster rejects clients' changes. A standby (a mirrored copy of another cluster) makes exceptions: topics
+    /// Invariant X7: a read-only cluster refuses clients' changes. A standby (a mirrored copy of another cluster) makes exceptions: topics
     /// can be deleted, and users can be changed unless the mirror copies users.
     #[test]
     fn a_standby_refuses_fewer_apis_than_other_read_only_clusters() {

@@ -82,7 +82,7 @@ pub(crate) struct SchemaRegistryState {
     is_started: Mutex<bool>,
     summary: Mutex<Option<Job<RegistryMachine>>>,
     selects: OnceLock<Selects>,
-    admitted: admission::ValidIdCache,
+    valid_ids: admission::ValidIdCache,
     parsers: parsers::ParserPools,
 }
 
@@ -93,7 +93,7 @@ impl SchemaRegistryState {
             is_started: Mutex::default(),
             summary: Mutex::default(),
             selects: OnceLock::new(),
-            admitted: admission::ValidIdCache::default(),
+            valid_ids: admission::ValidIdCache::default(),
             parsers: parsers::ParserPools::default(),
         }
     }
@@ -139,7 +139,7 @@ impl Broker {
     /// Answers a call that has arrived over HTTP.
     pub async fn call_registry(self: &Arc<Self>, origin: Origin, request: RestRequest) -> Reply {
         let broker = self.clone();
-        let answered = self.aside.run_job(move |core| {
+        let answered = self.long_requests.run_job(move |core| {
             authorize_and_answer(
                 Context::for_internal_request(broker, core, ApiKey::CallRegistry),
                 origin,
@@ -174,7 +174,7 @@ impl Broker {
             .map(|it| it.work.clone())
     }
 
-    /// Rejects the pending calls, and stops the registry's thread.
+    /// Refuses the pending calls, and stops the registry's thread.
     pub fn stop_registry(&self) {
         self.schemas.machine.stop();
     }

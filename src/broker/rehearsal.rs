@@ -57,7 +57,7 @@ pub(crate) async fn forward_if_authorized(cx: Context, body: Body) -> Reply {
         (Some(has_denied.clone()), Arc::default());
     let rehearsal = Context {
         connection: Rc::new(connection),
-        unanswered: Some(ControllerError::NotController { leader: None }),
+        forward_error: Some(ControllerError::NotController { leader: None }),
         ..cx.clone()
     };
     let copy = Body {

@@ -41,7 +41,7 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
         }
         let dispatcher = Dispatcher::new(own, core, connection);
         let reply = if is_metered {
-            produce_and_measure_request_time(&dispatcher, call.frame).await
+            handle_relayed_produce(&dispatcher, call.frame).await
         } else {
             dispatcher.start(call.frame.into()).settled().await
         };
@@ -56,7 +56,7 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
         }
     };
     broker
-        .aside
+        .long_requests
         .run_job(work)
         .await
         .flatten()
@@ -65,7 +65,7 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
 
 /// Handles a `Produce` request that was relayed on a user's behalf, for example by the HTTP listener. Records the handling time for the
 /// request metrics and the `request_percentage` quota.
-async fn produce_and_measure_request_time(dispatcher: &Dispatcher, frame: &[u8]) -> Reply {
+async fn handle_relayed_produce(dispatcher: &Dispatcher, frame: &[u8]) -> Reply {
     let began = clock::uptime();
     let mut local = Duration::ZERO;
     let mut handling = pin!(async { dispatcher.start(frame.into()).settled().await });

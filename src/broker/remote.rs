@@ -185,7 +185,7 @@ impl Remote {
 }
 
 /// Authorizes `operation` on the cluster and passes the call to the tiering thread. Returns the response's error code, message and JSON.
-pub(crate) async fn authorize_and_ask_tiering_thread(
+pub(crate) async fn ask_tiering_thread_for_client(
     cx: &Context,
     operation: Operation,
     call: impl FnOnce(Answer<Vec<u8>>) -> Call,

@@ -7,12 +7,12 @@
 //! - The repair task never skips lost offsets. An operator can request that: see [`skip`].
 
 mod attempt;
-pub(crate) mod lending;
+pub(crate) mod donor;
 mod ranges;
+mod schedule;
 mod search;
 pub(crate) mod skip;
 mod source;
-mod turns;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -28,8 +28,8 @@ use ottla_telemetry::clock;
 use tokio::task::JoinSet;
 
 use super::Broker;
+use schedule::RepairSchedule;
 pub use source::Loan;
-use turns::RepairSchedule;
 
 /// The most replicas that are repaired at once. Each repair holds one response of batches in memory.
 const CONCURRENT_REPAIRS_MAX: usize = 4;
@@ -60,7 +60,7 @@ impl LostRanges {
     ///
     /// `holes` lists all ranges that the replica lacks. A range from an earlier call stays recorded as long as the replica lacks it. It
     /// need not be in `found` again, because the other replicas may have stopped answering.
-    fn insert_and_return_new(
+    fn record_lost(
         &self,
         key: ReplicaKey,
         found: &[Range<Offset>],
@@ -86,7 +86,12 @@ impl Broker {
                 Some(condition) => {
                     ranges::intersection(&condition.holes, &self.ranges_without_other_copy(key))
                 }
-                None => self.losses.lock().get(&key).cloned().unwrap_or_default(),
+                None => self
+                    .lost_ranges
+                    .lock()
+                    .get(&key)
+                    .cloned()
+                    .unwrap_or_default(),
             };
             Troubled {
                 key,
@@ -124,7 +129,11 @@ impl Broker {
                 .and_then(|it| Offset::from_wire(it.end));
             return std::iter::once(uploaded.unwrap_or_default()..Offset::MAX).collect();
         }
-        self.losses.lock().get(&key).cloned().unwrap_or_default()
+        self.lost_ranges
+            .lock()
+            .get(&key)
+            .cloned()
+            .unwrap_or_default()
     }
 }
 
@@ -140,12 +149,12 @@ fn replicas_to_ask(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Opti
 
 /// Repairs damaged replicas until the future is dropped. Run it in a `LocalSet`, and not on a thread that serves connections.
 pub async fn run(broker: Arc<Broker>) {
-    let (mut turns, mut attempts) = (RepairSchedule::default(), JoinSet::new());
-    refresh_schedule(&broker, &mut turns);
+    let (mut schedule, mut attempts) = (RepairSchedule::default(), JoinSet::new());
+    refresh_schedule(&broker, &mut schedule);
     loop {
         let now = clock::mono();
         while attempts.len() < CONCURRENT_REPAIRS_MAX
-            && let Some((key, failures)) = turns.start_due_attempt(now)
+            && let Some((key, failures)) = schedule.start_due_attempt(now)
         {
             let broker = broker.clone();
             attempts.spawn_local(async move {
@@ -156,17 +165,17 @@ pub async fn run(broker: Arc<Broker>) {
                 }
             });
         }
-        let due = turns
+        let due = schedule
             .next_attempt_time()
             .filter(|_| attempts.len() < CONCURRENT_REPAIRS_MAX);
         tokio::select! {
-            () = broker.replicas.damage_changed() => refresh_schedule(&broker, &mut turns),
+            () = broker.replicas.damage_changed() => refresh_schedule(&broker, &mut schedule),
             () = tokio::time::sleep(due.unwrap_or(now).since(now)), if due.is_some() => {}
             Some(Ok((key, has_repaired))) = attempts.join_next() => {
-                turns.finish_attempt(key, has_repaired == Some(true), clock::mono());
+                schedule.finish_attempt(key, has_repaired == Some(true), clock::mono());
                 // `None` means that the replica was deleted, so drop it from the schedule.
                 if has_repaired.is_none() {
-                    refresh_schedule(&broker, &mut turns);
+                    refresh_schedule(&broker, &mut schedule);
                 }
             }
         }
@@ -174,31 +183,30 @@ pub async fn run(broker: Arc<Broker>) {
 }
 
 /// Updates the repair schedule and the known losses to match the replicas that are damaged now.
-fn refresh_schedule(broker: &Broker, turns: &mut RepairSchedule) {
+fn refresh_schedule(broker: &Broker, schedule: &mut RepairSchedule) {
     let damaged = broker.replicas.damaged().into_iter().map(|replica| {
         let holes = replica.condition().map(|it| it.holes);
         (replica.key(), holes.unwrap_or_default())
     });
     let damaged: BTreeMap<_, _> = damaged.collect_tree();
     broker
-        .losses
+        .lost_ranges
         .lock()
         .retain(|key, _| damaged.contains_key(key));
-    turns.set_damaged_replicas(damaged);
+    schedule.set_damaged_replicas(damaged);
 }
 
 #[cfg(test)]
 mod tests {
     use super::ranges::tests::offset_ranges;
-    use super::turns::tests::KEY;
+    use super::schedule::tests::KEY;
     use super::*;
 
     #[test]
     fn lost_offsets_are_reported_once_and_forgotten_when_repaired() {
         let losses = LostRanges::default();
-        let note = |found, holes| {
-            losses.insert_and_return_new(KEY, &offset_ranges(found), &offset_ranges(holes))
-        };
+        let note =
+            |found, holes| losses.record_lost(KEY, &offset_ranges(found), &offset_ranges(holes));
         assert_eq!(note(&[(12, 15)], &[(10, 20)]), offset_ranges(&[(12, 15)]));
         assert_eq!(note(&[], &[(10, 20)]), []);
         assert_eq!(note(&[(12, 18)], &[(10, 20)]), offset_ranges(&[(15, 18)]));

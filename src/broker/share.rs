@@ -1,27 +1,27 @@
 //! The partition leader's side of share groups (decision 0041).
 //!
 //! - For each group and partition, the leader keeps a *window*, which tracks the records that each member has acquired.
-//! - A [`lender`] owns one window. It is removed once no session uses it and its pending work is done.
-//! - Each lender has a [`driver`] task, which sends the window's *progress* to the group's coordinator to be stored.
-//! - A [`session`] connects a member with the lenders of the member's partitions.
+//! - A share [`partition`] owns one window. It is removed once no session uses it and its pending work is done.
+//! - Each share partition has a [`driver`] task, which sends the window's *progress* to the group's coordinator to be stored.
+//! - A [`session`] connects a member with the share partitions that it reads.
 //!
-//! Mutexes are locked in this order: the map of sessions, one session, the map of lenders, one lender, a session's inbox.
+//! Mutexes are locked in this order: the map of sessions, one session, the map of share partitions, one share partition, a session's inbox.
 //! No mutex is held during I/O.
 
 pub(crate) mod acknowledge;
-pub(crate) mod bidding;
 mod dead_letters;
 mod downloads;
 mod driver;
 pub(crate) mod gather;
 mod inbox;
 pub(crate) mod inspect;
-mod lender;
 mod log;
+mod partition;
+mod permission;
+pub(crate) mod permission_requests;
 pub(crate) mod problems;
 pub(crate) mod session;
 pub(crate) mod store;
-mod turns;
 mod unattended;
 mod warnings;
 
@@ -47,7 +47,7 @@ use crate::authorize::{Operation, Resource, authorize, find_allowed_topic};
 use crate::context::Context;
 use crate::partitions::{self, PartitionLookupError, TopicNameOrId};
 use crate::read_only;
-use lender::SharePartition;
+use partition::SharePartition;
 
 /// How long a request waits for the group's coordinator to save the request's changes.
 /// This must stay below 5 seconds, because the franz-go client gives up 5 seconds after a fetch's maximum wait.
@@ -62,11 +62,11 @@ pub(crate) type TopicIdPartition = (Uuid, i32);
 #[derive(Debug, Default)]
 pub(crate) struct ShareGroupsState {
     sessions: Arc<session::Sessions>,
-    lenders: Mutex<BTreeMap<(GroupId, ReplicaKey), Arc<SharePartition>>>,
+    share_partitions: Mutex<BTreeMap<(GroupId, ReplicaKey), Arc<SharePartition>>>,
     /// The source of serial numbers for this broker's requests to load a share group's progress. The coordinator uses the numbers to
     /// tell which request is newer.
-    claims: AtomicI64,
-    warned: Mutex<warnings::RecentWarnings>,
+    load_serial: AtomicI64,
+    recent_warnings: Mutex<warnings::RecentWarnings>,
     /// When a `TakeShareTurn` request to each broker last timed out. Such a broker is not asked again for a while.
     silent_brokers: Mutex<BTreeMap<BrokerId, MonoMillis>>,
     downloads: Mutex<downloads::AwaitedDownloads>,
@@ -78,7 +78,10 @@ impl ShareGroupsState {
         group: &GroupId,
         key: ReplicaKey,
     ) -> Option<Arc<SharePartition>> {
-        self.lenders.lock().get(&(group.clone(), key)).cloned()
+        self.share_partitions
+            .lock()
+            .get(&(group.clone(), key))
+            .cloned()
     }
 }
 
@@ -124,7 +127,7 @@ impl From<ErrorCode> for Refusal {
 }
 
 /// Checks that the cluster supports share groups, and that the client may perform `operation` on the group. On a read-only cluster, also
-/// rejects the APIs that such a cluster does not allow.
+/// refuses the APIs that such a cluster does not allow.
 pub(crate) fn check_group_access(
     cx: &Context,
     operation: Operation,
@@ -184,10 +187,11 @@ fn rules_of_group(broker: &Broker, group: &GroupId) -> ShareRules {
 }
 
 /// This broker's replica of a partition, if it is the leader and the client may read the topic.
-fn authorize_and_find_leader_replica(
+fn find_readable_leader(
     cx: &Context,
-    (topic, index): TopicIdPartition,
+    key: TopicIdPartition,
 ) -> Result<Arc<Replica>, PartitionLookupError> {
+    let (topic, index) = key;
     let image = cx.broker.metadata.load();
     let topic = find_allowed_topic(cx, &image, Operation::Read, TopicNameOrId::Id(topic))?;
     partitions::find_local_leader(&cx.broker, topic, index)

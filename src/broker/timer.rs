@@ -1,4 +1,4 @@
-//! The timers for the deadlines of the requests that wait on one data thread. The thread sleeps until a single wake-up time, the
+//! The timers for the deadlines of the requests that wait on one data core. The thread sleeps until a single wake-up time, the
 //! *alarm*, and then fires all due timers.
 //!
 //! - Deadlines are rounded up to ticks of 4 ms, so a timer never fires early.
@@ -21,7 +21,7 @@ pub(crate) struct TimerId {
     serial: u64,
 }
 
-/// The pending timers of one data thread.
+/// The pending timers of one data core.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     waiting: BTreeMap<TimerId, Waker>,
@@ -87,7 +87,7 @@ mod tests {
     }
 
     proptest! {
-        /// The test calls `fire_due` only at the times that `next_wake_up` returns, as a data thread does. Each timer must still
+        /// The test calls `fire_due` only at the times that `next_wake_up` returns, as a data core does. Each timer must still
         /// fire once, within a tick of its deadline. A cancelled timer must never fire.
         #[test]
         fn a_timer_fires_once_and_in_time(
@@ -122,7 +122,7 @@ mod tests {
         }
     }
 
-    /// Regression: a data thread woke at the deadline of every request, even of requests that were already answered.
+    /// Regression: a data core woke at the deadline of every request, even of requests that were already answered.
     /// This caused several wake-ups per record.
     #[test]
     fn cancelled_timers_cause_at_most_one_wake_up_per_timeout() {

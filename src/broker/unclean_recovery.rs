@@ -47,7 +47,7 @@ pub async fn run(broker: Arc<Broker>) {
         if quorum.leader != Some(quorum.node) {
             recovery.reset();
         } else if recovery.refresh_partitions_awaiting_election() {
-            if recovery.elect_leaders_or_query_replicas().await.is_err() {
+            if recovery.run_round().await.is_err() {
                 recovery.reset();
                 tokio::time::sleep(RECHECK_INTERVAL).await;
             }
@@ -59,7 +59,7 @@ pub async fn run(broker: Arc<Broker>) {
 
 /// Retries an operator's unclean elections that failed because the replicas had not described their logs yet (`NotAnswered`). Asks the
 /// replicas for those descriptions, submits the elections again, and updates the results in `outcome`.
-pub(crate) async fn query_replicas_and_retry_elections(
+pub(crate) async fn retry_unanswered_elections(
     broker: &Arc<Broker>,
     outcome: &mut [TopicElections],
 ) -> Result<(), ControllerError> {
@@ -83,7 +83,7 @@ pub(crate) async fn query_replicas_and_retry_elections(
     let mut recovery = Recovery::new(broker, inquiry);
     let deadline = clock::mono().saturating_add(MANUAL_ELECTION_TIMEOUT);
     while recovery.refresh_partitions_awaiting_election() && clock::mono() < deadline {
-        recovery.elect_leaders_or_query_replicas().await?;
+        recovery.run_round().await?;
     }
     let image = broker.metadata.image();
     for ((topic, index), result) in unanswered {
@@ -139,7 +139,7 @@ impl Recovery {
     ///
     /// 1. Submits the elections that are due, unless the last search for them was too recent. Returns here if they change the metadata.
     /// 2. Asks the brokers to describe their logs, and waits for an answer, a metadata change or a timeout.
-    async fn elect_leaders_or_query_replicas(&mut self) -> Result<(), ControllerError> {
+    async fn run_round(&mut self) -> Result<(), ControllerError> {
         let mut versions = self.broker.metadata.versions();
         let now = clock::mono();
         let mut wait = self.search_at.since(now);

@@ -1,4 +1,4 @@
-//! A watchdog for the request threads (data cores) and the disks. A broker asks to be fenced unless every data core and at least one data
+//! A watchdog for the data cores and the disks. A broker asks to be fenced unless every data core and at least one data
 //! directory respond (decision 0014). Otherwise the broker would keep sending heartbeats, and keep leading partitions that it cannot serve.
 //!
 //! - If one directory hangs while other directories respond, only the hung directory's replicas go offline. The broker reports these
@@ -23,27 +23,27 @@ use super::Broker;
 
 /// How many health checks run per stall timeout. That timeout is how long a thread or a data directory may fail to respond.
 const CHECKS_PER_STALL_TIMEOUT: u32 = 4;
-/// The value of `Pulse::asked` when no ping is pending.
+/// The value of `Pulse::ping_sent_at` when no ping is pending.
 const NO_PENDING_PING: u64 = u64::MAX;
 
-/// The shared state through which the watchdog checks that one request thread (data core) still responds.
+/// The shared state through which the watchdog checks that one data core still responds.
 #[derive(Debug)]
 pub struct Pulse {
     /// When the pending ping was sent, in monotonic milliseconds, or `NO_PENDING_PING`.
-    asked: AtomicU64,
-    question: Notify,
+    ping_sent_at: AtomicU64,
+    ping: Notify,
 }
 
-/// The state through which the watchdog pings the request threads to check that they still respond. Holds one `Pulse` per thread.
+/// The state through which the watchdog pings the data cores to check that they still respond. Holds one `Pulse` per thread.
 #[derive(Debug, Default)]
 pub struct Pulses(Mutex<Vec<Arc<Pulse>>>);
 
-/// Periodically checks that the request threads and the data directories still respond.
+/// Periodically checks that the data cores and the data directories still respond.
 #[derive(Debug)]
 pub(super) struct Watchdog {
-    stall: Duration,
-    failure: Duration,
-    looked: MonoMillis,
+    stall_timeout: Duration,
+    failure_timeout: Duration,
+    checked_at: MonoMillis,
     is_healthy: bool,
 }
 
@@ -51,35 +51,35 @@ impl Pulse {
     /// Answers the watchdog's pings forever. This future must run on the thread that is being watched.
     pub async fn beat(self: Arc<Self>) {
         loop {
-            self.asked.store(NO_PENDING_PING, Ordering::Release);
-            self.question.notified().await;
+            self.ping_sent_at.store(NO_PENDING_PING, Ordering::Release);
+            self.ping.notified().await;
         }
     }
 
     /// Returns the age of the pending ping. If none is pending, sends one and returns zero.
-    fn send_ping_or_get_its_age(&self, now: MonoMillis) -> Duration {
-        let asked = self.asked.load(Ordering::Acquire);
-        if asked == NO_PENDING_PING {
-            self.asked.store(now.as_millis(), Ordering::Release);
-            self.question.notify_one();
+    fn poll_ping(&self, now: MonoMillis) -> Duration {
+        let ping_sent_at = self.ping_sent_at.load(Ordering::Acquire);
+        if ping_sent_at == NO_PENDING_PING {
+            self.ping_sent_at.store(now.as_millis(), Ordering::Release);
+            self.ping.notify_one();
             return Duration::ZERO;
         }
-        now.since(MonoMillis::from_millis(asked))
+        now.since(MonoMillis::from_millis(ping_sent_at))
     }
 
     /// Sends a new ping, which replaces any pending one.
     fn restart_ping(&self, now: MonoMillis) {
-        self.asked.store(now.as_millis(), Ordering::Release);
-        self.question.notify_one();
+        self.ping_sent_at.store(now.as_millis(), Ordering::Release);
+        self.ping.notify_one();
     }
 }
 
 impl Pulses {
-    /// Registers a request thread with the watchdog. The thread must run `Pulse::beat` on the returned value.
+    /// Registers a data core with the watchdog. The thread must run `Pulse::beat` on the returned value.
     pub fn add(&self) -> Arc<Pulse> {
         let pulse = Arc::new(Pulse {
-            asked: AtomicU64::new(NO_PENDING_PING),
-            question: Notify::new(),
+            ping_sent_at: AtomicU64::new(NO_PENDING_PING),
+            ping: Notify::new(),
         });
         self.lock_list().push(pulse.clone());
         pulse
@@ -94,31 +94,31 @@ impl Watchdog {
     /// Creates a watchdog that considers the broker healthy until a check fails.
     pub(super) fn new(now: MonoMillis, broker: &Broker) -> Self {
         Self {
-            stall: broker.config.storage.stall,
-            failure: broker.config.storage.failure_timeout,
-            looked: now,
+            stall_timeout: broker.config.storage.stall,
+            failure_timeout: broker.config.storage.failure_timeout,
+            checked_at: now,
             is_healthy: true,
         }
     }
 
     /// How often `check_health` must be called.
     pub(super) fn health_check_interval(&self) -> Duration {
-        (self.stall / CHECKS_PER_STALL_TIMEOUT).max(Duration::from_millis(1))
+        (self.stall_timeout / CHECKS_PER_STALL_TIMEOUT).max(Duration::from_millis(1))
     }
 
-    /// Returns whether all request threads and at least one data directory respond. A directory that has hung for too long goes offline.
+    /// Returns whether all data cores and at least one data directory respond. A directory that has hung for too long goes offline.
     ///
-    /// If half of `self.stall` has passed since the previous call, the whole process may have been paused. The checks are then skipped,
+    /// If half of `self.stall_timeout` has passed since the previous call, the whole process may have been paused. The checks are then skipped,
     /// and the previous result is returned.
     pub(super) fn check_health(&mut self, now: MonoMillis, broker: &Broker) -> bool {
-        let pause = now.since(std::mem::replace(&mut self.looked, now));
-        if pause >= self.stall / 2 {
+        let pause = now.since(std::mem::replace(&mut self.checked_at, now));
+        if pause >= self.stall_timeout / 2 {
             for pulse in broker.pulses.lock_list().iter() {
                 pulse.restart_ping(now);
             }
             return self.is_healthy;
         }
-        let core = self.ping_threads_and_find_longest_stall(now, broker);
+        let core = self.longest_stall(now, broker);
         let is_serving = self.update_directory_health(broker);
         let is_healthy = core.is_none() && is_serving;
         if is_healthy != self.is_healthy {
@@ -143,20 +143,15 @@ impl Watchdog {
         is_healthy
     }
 
-    fn ping_threads_and_find_longest_stall(
-        &self,
-        now: MonoMillis,
-        broker: &Broker,
-    ) -> Option<Duration> {
+    /// Pings the data cores, and returns the age of the oldest pending ping if it has reached `self.stall_timeout`.
+    fn longest_stall(&self, now: MonoMillis, broker: &Broker) -> Option<Duration> {
         let pulses = broker.pulses.lock_list();
-        let ages = pulses
-            .iter()
-            .map(|pulse| pulse.send_ping_or_get_its_age(now));
-        ages.max().filter(|age| *age >= self.stall)
+        let ages = pulses.iter().map(|pulse| pulse.poll_ping(now));
+        ages.max().filter(|age| *age >= self.stall_timeout)
     }
 
     /// Checks the data directories for hung disk calls, and returns whether at least one directory still responds.
-    /// A directory goes offline temporarily once a call has hung for `self.stall`, and permanently once it has hung for `self.failure`.
+    /// A directory goes offline temporarily once a call has hung for `self.stall_timeout`, and permanently once it has hung for `self.failure_timeout`.
     fn update_directory_health(&self, broker: &Broker) -> bool {
         let mut hanging = BTreeMap::new();
         let mut is_any_answering = false;
@@ -165,9 +160,9 @@ impl Watchdog {
                 continue;
             }
             let age = dir.oldest_call_age();
-            if age >= self.failure {
+            if age >= self.failure_timeout {
                 dir.give_up(age);
-            } else if age >= self.stall {
+            } else if age >= self.stall_timeout {
                 hanging.insert(dir.id(), age);
             } else {
                 is_any_answering = true;
@@ -209,21 +204,15 @@ mod tests {
         let pulses = Pulses::default();
         let pulse = pulses.add();
         let at = MonoMillis::from_millis;
-        assert_eq!(pulse.send_ping_or_get_its_age(at(100)), Duration::ZERO);
-        assert_eq!(
-            pulse.send_ping_or_get_its_age(at(350)),
-            Duration::from_millis(250)
-        );
+        assert_eq!(pulse.poll_ping(at(100)), Duration::ZERO);
+        assert_eq!(pulse.poll_ping(at(350)), Duration::from_millis(250));
         pulse.restart_ping(at(400));
-        assert_eq!(
-            pulse.send_ping_or_get_its_age(at(410)),
-            Duration::from_millis(10)
-        );
+        assert_eq!(pulse.poll_ping(at(410)), Duration::from_millis(10));
         let core = tokio::spawn(pulse.clone().beat());
-        while pulse.asked.load(Ordering::Acquire) != NO_PENDING_PING {
+        while pulse.ping_sent_at.load(Ordering::Acquire) != NO_PENDING_PING {
             tokio::task::yield_now().await;
         }
-        assert_eq!(pulse.send_ping_or_get_its_age(at(500)), Duration::ZERO);
+        assert_eq!(pulse.poll_ping(at(500)), Duration::ZERO);
         core.abort();
     }
 }

@@ -16,7 +16,7 @@ use ottla_wire::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse};
 use ottla_wire::messages::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_wire::reader::{DecodeError, Reader};
 
-use super::targets::{Target, target, targets_or_placeholder_if_empty};
+use super::targets::{Target, target, targets_or_placeholder};
 use crate::context::{Body, Context};
 use crate::transactions;
 
@@ -122,7 +122,7 @@ impl OperatorIntervention {
                         one.error_code,
                     )
                 });
-                targets_or_placeholder_if_empty(members.collect(), name, told.error_code)
+                targets_or_placeholder(members.collect(), name, told.error_code)
             }
         })
     }

@@ -221,11 +221,7 @@ pub(super) fn target_extractor(api: ApiKey) -> Option<TargetExtractor> {
                         .iter()
                         .map(|one| partition_target(&all.topic, one.partition_id, one.error_code))
                 });
-                targets_or_placeholder_if_empty(
-                    partitions.collect(),
-                    cluster_resource(),
-                    told.error_code,
-                )
+                targets_or_placeholder(partitions.collect(), cluster_resource(), told.error_code)
             }
         ),
         ApiKey::ElectReplica => read!(
@@ -251,7 +247,7 @@ pub(super) fn target_extractor(api: ApiKey) -> Option<TargetExtractor> {
                             partition_target(&all.name, one.partition_index, one.error_code)
                         })
                     });
-                    targets_or_placeholder_if_empty(
+                    targets_or_placeholder(
                         partitions.collect(),
                         cluster_resource(),
                         told.error_code,
@@ -284,7 +280,7 @@ pub(super) fn target_extractor(api: ApiKey) -> Option<TargetExtractor> {
                         )
                     })
                 });
-                targets_or_placeholder_if_empty(partitions.collect(), group, told.error_code)
+                targets_or_placeholder(partitions.collect(), group, told.error_code)
             }
         ),
         ApiKey::AlterShareGroupOffsets => read!(
@@ -301,7 +297,7 @@ pub(super) fn target_extractor(api: ApiKey) -> Option<TargetExtractor> {
                         targets.push(target(group.clone(), detail, result.error_code));
                     }
                 }
-                targets_or_placeholder_if_empty(targets, group, told.error_code)
+                targets_or_placeholder(targets, group, told.error_code)
             }
         ),
         ApiKey::DeleteShareGroupOffsets => read!(
@@ -316,7 +312,7 @@ pub(super) fn target_extractor(api: ApiKey) -> Option<TargetExtractor> {
                         one.error_code,
                     )
                 });
-                targets_or_placeholder_if_empty(topics.collect(), group, told.error_code)
+                targets_or_placeholder(topics.collect(), group, told.error_code)
             }
         ),
         ApiKey::UpdateFeatures => read!(
@@ -542,8 +538,8 @@ fn partition_target(name: &str, index: i32, error: ErrorCode) -> Target {
     target(topic_resource(name), format!("partition {index}"), error)
 }
 
-/// Returns `parts`. If it is empty, returns one target named `whole` instead, so that a rejected or empty request is still audited.
-pub(super) fn targets_or_placeholder_if_empty(
+/// Returns `parts`. If it is empty, returns one target named `whole` instead, so that a refused or empty request is still audited.
+pub(super) fn targets_or_placeholder(
     parts: Vec<Target>,
     whole: String,
     error: ErrorCode,
@@ -661,5 +657,5 @@ fn deleted_acl_targets(result: &m::delete_acls::DeleteAclsFilterResult<'_>) -> V
         };
         acl_target(&creation, one.error_code)
     });
-    targets_or_placeholder_if_empty(deleted.collect(), "Acl".to_owned(), result.error_code)
+    targets_or_placeholder(deleted.collect(), "Acl".to_owned(), result.error_code)
 }

@@ -13,7 +13,7 @@ use ottla_storage::batch::Compression;
 use ottla_storage::time::{MonoMillis, WallMillis};
 
 use super::series::{Point, SeriesSet};
-use super::terms::{Client, InstanceKey, MergedSubscription, Subscriptions};
+use super::subscription::{Client, InstanceKey, MergedSubscription, Subscriptions};
 
 /// The maximum number of client instances that a node tracks. Kafka has the same limit.
 pub(super) const INSTANCE_COUNT_MAX: usize = 16_384;
@@ -80,7 +80,7 @@ struct Instance {
     /// A weak reference that shows whether the connection of the client's last request is still open.
     connection: Weak<()>,
     last_request_at: MonoMillis,
-    terms: Arc<MergedSubscription>,
+    merged_subscription: Arc<MergedSubscription>,
     /// The version of the cluster metadata from which this client instance's subscriptions were taken.
     version: ImageVersion,
     rate_limit: RequestRateLimit,
@@ -91,7 +91,7 @@ struct Instance {
     account: Option<Box<dyn MemoryAccount>>,
 }
 
-/// The rate limit of one client's telemetry requests, which rejects requests that arrive before the push interval has elapsed.
+/// The rate limit of one client's telemetry requests, which refuses requests that arrive before the push interval has elapsed.
 #[derive(Debug, Default)]
 struct RequestRateLimit {
     /// When the current push interval started.
@@ -131,13 +131,15 @@ impl Instances {
         client: Client,
     ) -> Result<Arc<MergedSubscription>, Refusal> {
         let Instance {
-            terms, rate_limit, ..
-        } = self.get_or_create_and_refresh(now, subscriptions, client);
+            merged_subscription,
+            rate_limit,
+            ..
+        } = self.touch_instance(now, subscriptions, client);
         let may_resubscribe_at_once = std::mem::take(&mut rate_limit.may_resubscribe_at_once);
-        if rate_limit.try_start_push_interval(now, terms.interval(), false)
+        if rate_limit.try_start_push_interval(now, merged_subscription.interval(), false)
             || may_resubscribe_at_once
         {
-            Ok(terms.clone())
+            Ok(merged_subscription.clone())
         } else {
             Err(Refusal::TooEarly)
         }
@@ -152,8 +154,8 @@ impl Instances {
         push: &TelemetryPush<'_>,
         size_max: usize,
     ) -> Result<Arc<MergedSubscription>, Refusal> {
-        let instance = self.get_or_create_and_refresh(now, subscriptions, client);
-        let interval = instance.terms.interval();
+        let instance = self.touch_instance(now, subscriptions, client);
+        let interval = instance.merged_subscription.interval();
         let admitted = if std::mem::replace(&mut instance.is_terminating, push.is_terminating) {
             Err(Refusal::Terminated)
         } else if !instance
@@ -162,14 +164,14 @@ impl Instances {
             && !push.is_terminating
         {
             Err(Refusal::TooEarly)
-        } else if push.subscription_id != instance.terms.id {
+        } else if push.subscription_id != instance.merged_subscription.id {
             Err(Refusal::UnknownSubscription)
         } else if push.compression.is_none() {
             Err(Refusal::UnknownCompression)
         } else if push.payload.len() > size_max {
             Err(Refusal::TooLarge)
         } else {
-            Ok(instance.terms.clone())
+            Ok(instance.merged_subscription.clone())
         };
         instance.rate_limit.may_resubscribe_at_once = matches!(
             admitted,
@@ -191,7 +193,7 @@ impl Instances {
             return 0;
         };
         // Filter again, because the subscriptions may have changed while the payload was decoded.
-        points.retain(|point| instance.terms.includes_metric(&point.id.name));
+        points.retain(|point| instance.merged_subscription.includes_metric(&point.id.name));
         let pushed_count = points.len();
         let new = points.iter().filter(|it| !instance.series.contains(&it.id));
         let growth: usize = new
@@ -218,7 +220,7 @@ impl Instances {
     }
 
     /// Drops expired instances. Then returns the instances that have series, each with the time of its last push.
-    pub(super) fn expire_and_list_instances_with_series(
+    pub(super) fn collect_live_series(
         &mut self,
         now: MonoMillis,
         subscriptions: &Subscriptions,
@@ -234,7 +236,7 @@ impl Instances {
     }
 
     /// Finds or creates the entry for `client`, and records the time of the request. Also applies any changed subscriptions to the entry.
-    fn get_or_create_and_refresh(
+    fn touch_instance(
         &mut self,
         now: MonoMillis,
         subscriptions: &Subscriptions,
@@ -248,7 +250,7 @@ impl Instances {
             self.evict_one_instance();
         }
         let instance = self.by_key.entry(key).or_insert_with(|| Instance {
-            terms: Arc::new(MergedSubscription::new(subscriptions, &client)),
+            merged_subscription: Arc::new(MergedSubscription::new(subscriptions, &client)),
             version: subscriptions.version,
             client: Arc::new(client),
             connection: connection.clone(),
@@ -294,7 +296,7 @@ impl Instance {
         if self.is_terminating || self.connection.strong_count() == 0 {
             IDLE_TIMEOUT_MIN
         } else {
-            IDLE_TIMEOUT_MIN.max(self.terms.interval() * 3)
+            IDLE_TIMEOUT_MIN.max(self.merged_subscription.interval() * 3)
         }
     }
 
@@ -304,20 +306,21 @@ impl Instance {
         if self.version == subscriptions.version {
             return 0;
         }
-        let (terms, size) = (
+        let (merged_subscription, size) = (
             MergedSubscription::new(subscriptions, &self.client),
             self.series.size_bytes(),
         );
-        if terms.metrics != self.terms.metrics {
+        if merged_subscription.metrics != self.merged_subscription.metrics {
             self.series = Arc::new(
                 self.series
-                    .filtered_by_name(|name| terms.includes_metric(name)),
+                    .filtered_by_name(|name| merged_subscription.includes_metric(name)),
             );
             if let Some(account) = &mut self.account {
                 account.set_memory_usage(&self.series);
             }
         }
-        (self.terms, self.version) = (Arc::new(terms), subscriptions.version);
+        (self.merged_subscription, self.version) =
+            (Arc::new(merged_subscription), subscriptions.version);
         self.rate_limit = RequestRateLimit::default();
         size - self.series.size_bytes()
     }

@@ -11,7 +11,7 @@ use prost::{Message, Oneof};
 
 use super::instances::{Refusal, TelemetryPush};
 use super::series::{Point, SERIES_COUNT_MAX, SeriesId};
-use super::terms::MergedSubscription;
+use super::subscription::MergedSubscription;
 
 /// The maximum bytes in a metric's name, or in an attribute's name or value. The limit leaves room for any topic name as a value.
 pub(super) const NAME_OR_VALUE_BYTES_MAX: usize = 256;
@@ -24,7 +24,7 @@ pub(super) const DELTA_TEMPORALITY: i32 = 1;
 pub(super) fn decode_points(
     push: &TelemetryPush<'_>,
     size_max: usize,
-    terms: &MergedSubscription,
+    merged_subscription: &MergedSubscription,
 ) -> Result<(Vec<Point>, u64), Refusal> {
     let (mut points, mut dropped_count) = (Vec::new(), 0);
     if push.payload.is_empty() {
@@ -50,7 +50,7 @@ pub(super) fn decode_points(
             ),
             None => continue,
         };
-        if !terms.includes_metric(&metric.name) {
+        if !merged_subscription.includes_metric(&metric.name) {
             continue;
         }
         for data_point in data_points {

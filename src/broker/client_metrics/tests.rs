@@ -97,10 +97,7 @@ impl TelemetryFixture {
     fn format_all_series(&mut self) -> Vec<String> {
         let now = MonoMillis::from_millis(self.now_ms);
         let mut shown = Vec::new();
-        for (client, _, series) in self
-            .instances
-            .expire_and_list_instances_with_series(now, &self.subscriptions)
-        {
+        for (client, _, series) in self.instances.collect_live_series(now, &self.subscriptions) {
             let lines = format_series(&series).into_iter();
             shown.extend(lines.map(|line| format!("{} {line}", client.instance_id)));
         }
@@ -147,9 +144,12 @@ fn matching_subscriptions_merge_their_metrics_and_use_the_shortest_interval() {
         ("slow", "*", 300_000),
         ("other", "", 300_000),
     ] {
-        let terms = world.subscribe(id).unwrap();
+        let merged_subscription = world.subscribe(id).unwrap();
         assert_eq!(
-            (&*terms.metrics.join(","), terms.interval_ms),
+            (
+                &*merged_subscription.metrics.join(","),
+                merged_subscription.interval_ms
+            ),
             (metrics, interval_ms)
         );
     }
@@ -395,8 +395,8 @@ fn decode_payload(compression: Compression, payload: &[u8]) -> Result<(Vec<Point
         payload,
         ..world.valid_push("a")
     };
-    let terms = MergedSubscription::new(&world.subscriptions, &world.client("a"));
-    otlp::decode_points(&push, PAYLOAD_SIZE_MAX, &terms)
+    let merged_subscription = MergedSubscription::new(&world.subscriptions, &world.client("a"));
+    otlp::decode_points(&push, PAYLOAD_SIZE_MAX, &merged_subscription)
 }
 
 #[test]

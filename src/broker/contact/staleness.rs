@@ -51,7 +51,7 @@ impl Staleness {
     }
 
     /// Updates `is_stale` after a heartbeat. `own` is this broker's metadata version, and `controllers` is the controller's version.
-    pub(super) fn record_own_and_controller_versions(
+    pub(super) fn record_heartbeat_versions(
         &mut self,
         now: MonoMillis,
         own: ImageVersion,
@@ -88,11 +88,7 @@ mod tests {
         answers.map(|(controllers, own, is_deaf)| {
             now = now.saturating_add(Duration::from_secs(2));
             staleness.set_unreachable(is_deaf);
-            staleness.record_own_and_controller_versions(
-                now,
-                ImageVersion(own),
-                ImageVersion(controllers),
-            );
+            staleness.record_heartbeat_versions(now, ImageVersion(own), ImageVersion(controllers));
             staleness.is_stale()
         })
     }
@@ -155,7 +151,7 @@ mod tests {
         let (mut staleness, own) = (Staleness::default(), ImageVersion(80));
         staleness.record_applied_version(own);
         staleness.record_fenced_in_version(ImageVersion(100));
-        staleness.record_own_and_controller_versions(MonoMillis::ZERO, own, own);
+        staleness.record_heartbeat_versions(MonoMillis::ZERO, own, own);
         assert!(!staleness.has_unapplied_fencing());
     }
 }

@@ -316,8 +316,8 @@ impl Partitions {
         mut find: impl FnMut(Place, &PartitionKey, &PartitionAsk) -> T,
         replica: impl Fn(&T) -> Option<&Arc<Replica>>,
     ) -> Vec<T> {
-        self.invalidate_if_fetch_context_changed(viewpoint);
-        self.prune_and_sort_partitions_to_read();
+        self.set_viewpoint(viewpoint);
+        self.tidy_awake_list();
         let weigh = if viewpoint.follower.is_some() {
             Change::for_followers
         } else {
@@ -425,7 +425,8 @@ impl Partitions {
         CHANGE_QUEUE_BASE_CAPACITY + CHANGE_QUEUE_CAPACITY_PER_PARTITION * self.count()
     }
 
-    fn invalidate_if_fetch_context_changed(&mut self, viewpoint: &Viewpoint) {
+    /// If the viewpoint differs from the previous one, invalidates what earlier fetches have read.
+    fn set_viewpoint(&mut self, viewpoint: &Viewpoint) {
         if self.viewpoint == *viewpoint {
             return;
         }
@@ -441,7 +442,7 @@ impl Partitions {
 
     /// Cleans up `awake`, the list of partitions that a fetch must read. Removes duplicates and partitions that no longer need to be read,
     /// and sorts the rest into the order in which they are served.
-    pub(super) fn prune_and_sort_partitions_to_read(&mut self) {
+    pub(super) fn tidy_awake_list(&mut self) {
         let entries = &self.entries;
         let turn = |place: &Place| {
             let entry = entries.get(place.0)?.as_ref()?;

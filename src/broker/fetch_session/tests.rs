@@ -98,7 +98,7 @@ fn cache_with_session(partitions: &[i32]) -> (SessionCache, i32) {
     ));
     let visit = Visit::first(&first);
     for partition in partitions {
-        store_and_check_if_in_response(&visit, *partition, &result_without_records());
+        store_answer(&visit, *partition, &result_without_records());
     }
     let id = cache.create(at_second(0), &first, &visit, sequential_ids());
     assert!(id > 0);
@@ -131,7 +131,7 @@ fn serving_order(visit: &Visit) -> Vec<i32> {
 }
 
 /// Stores `answer` in the fetch session as the result of reading `partition`. Returns whether the fetch response includes the partition.
-fn store_and_check_if_in_response(visit: &Visit, partition: i32, answer: &PartitionAnswer) -> bool {
+fn store_answer(visit: &Visit, partition: i32, answer: &PartitionAnswer) -> bool {
     let found = partitions_to_read(visit)
         .into_iter()
         .find(|(_, at, _)| *at == partition);
@@ -268,23 +268,19 @@ fn a_session_that_becomes_empty_is_closed() {
 fn a_response_includes_only_changed_partitions() {
     let (mut cache, id) = cache_with_session(&[0]);
     let session = expect_incremental(cache.admit(at_second(1), &session_request(id, 1, &[])));
-    assert!(!store_and_check_if_in_response(
-        &session,
-        0,
-        &result_without_records()
-    ));
+    assert!(!store_answer(&session, 0, &result_without_records()));
     let moved = PartitionAnswer {
         offsets: offsets(0, 6),
         ..result_without_records()
     };
-    assert!(store_and_check_if_in_response(&session, 0, &moved));
-    assert!(!store_and_check_if_in_response(&session, 0, &moved));
+    assert!(store_answer(&session, 0, &moved));
+    assert!(!store_answer(&session, 0, &moved));
     let started = PartitionAnswer {
         offsets: offsets(3, 6),
         ..moved
     };
-    assert!(store_and_check_if_in_response(&session, 0, &started));
-    assert!(store_and_check_if_in_response(
+    assert!(store_answer(&session, 0, &started));
+    assert!(store_answer(
         &session,
         0,
         &PartitionAnswer {
@@ -292,7 +288,7 @@ fn a_response_includes_only_changed_partitions() {
             ..started
         }
     ));
-    assert!(!store_and_check_if_in_response(&session, 0, &started));
+    assert!(!store_answer(&session, 0, &started));
 }
 
 /// A follower discards a response that arrives while its log is busy, and lists the partition again in its next request. The leader must
@@ -301,16 +297,8 @@ fn a_response_includes_only_changed_partitions() {
 fn a_response_includes_a_requested_partition_even_if_unchanged() {
     let (mut cache, id) = cache_with_session(&[0, 1]);
     let session = expect_incremental(cache.admit(at_second(1), &session_request(id, 1, &[1])));
-    assert!(!store_and_check_if_in_response(
-        &session,
-        0,
-        &result_without_records()
-    ));
-    assert!(store_and_check_if_in_response(
-        &session,
-        1,
-        &result_without_records()
-    ));
+    assert!(!store_answer(&session, 0, &result_without_records()));
+    assert!(store_answer(&session, 1, &result_without_records()));
 }
 
 #[test]
@@ -321,23 +309,19 @@ fn a_response_includes_a_partition_whose_error_has_cleared() {
         has_error: true,
         ..result_without_records()
     };
-    assert!(store_and_check_if_in_response(&session, 0, &error));
+    assert!(store_answer(&session, 0, &error));
     assert!(
-        store_and_check_if_in_response(&session, 0, &result_without_records()),
+        store_answer(&session, 0, &result_without_records()),
         "same watermark as before the error"
     );
-    assert!(!store_and_check_if_in_response(
-        &session,
-        0,
-        &result_without_records()
-    ));
+    assert!(!store_answer(&session, 0, &result_without_records()));
 }
 
 #[test]
 fn partitions_that_returned_records_are_read_last_next_time() {
     let (mut cache, id) = cache_with_session(&[0, 1, 2]);
     let session = expect_incremental(cache.admit(at_second(1), &session_request(id, 1, &[])));
-    store_and_check_if_in_response(
+    store_answer(
         &session,
         0,
         &PartitionAnswer {
@@ -652,7 +636,7 @@ proptest! {
                 }
                 Ok(Admission::Incremental(session)) => {
                     for partition in partitions {
-                        store_and_check_if_in_response(&session, partition, &answer);
+                        store_answer(&session, partition, &answer);
                     }
                 }
                 Ok(Admission::Sessionless) | Err(_) => {}

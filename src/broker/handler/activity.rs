@@ -211,10 +211,11 @@ fn lag_row_without_group_id(row: &LagRow) -> LagRow {
 /// the whole group, so they are left out if any partition is hidden from the caller.
 fn summarize_group_lag(
     image: &MetadataImage,
-    (group, all): &GroupSample,
+    sample: &GroupSample,
     seen: &[&LagRow],
     has_history: bool,
 ) -> GroupRow {
+    let (group, all) = sample;
     let is_whole = seen.len() == all.len();
     let lag: Option<Vec<u64>> = seen.iter().map(|row| row.lag).collect();
     // Partitions of a deleted topic have no lag to measure, so they do not count towards `unknown_partitions`.

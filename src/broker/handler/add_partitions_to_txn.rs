@@ -97,7 +97,7 @@ async fn add_or_verify_partitions(
     {
         return (code, BTreeMap::new());
     }
-    let partitions = match authorize_and_find_partitions(cx, asked, is_of_client) {
+    let partitions = match authorized_partitions(cx, asked, is_of_client) {
         Ok(partitions) => partitions,
         Err(refused) => return (ErrorCode::OperationNotAttempted, refused),
     };
@@ -127,8 +127,8 @@ async fn add_or_verify_partitions(
     }
 }
 
-/// Returns the requested partitions if all of them exist and are authorized. Otherwise returns the rejected partitions with their errors.
-fn authorize_and_find_partitions(
+/// Returns the requested partitions if all of them exist and are authorized. Otherwise returns the refused partitions with their errors.
+fn authorized_partitions(
     cx: &Context,
     asked: &AddPartitionsToTxnTransaction<'_>,
     is_of_client: bool,

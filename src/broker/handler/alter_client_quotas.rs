@@ -1,4 +1,4 @@
-//! `AlterClientQuotas`: sets and removes quotas. Each entry of the request changes one entity, such as a user, and is rejected as a whole
+//! `AlterClientQuotas`: sets and removes quotas. Each entry of the request changes one entity, such as a user, and is refused as a whole
 //! if one of its changes is invalid. The valid entries go to the controller in one command.
 
 use std::collections::{BTreeMap, BTreeSet};

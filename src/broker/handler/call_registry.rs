@@ -13,7 +13,7 @@ pub(crate) async fn handle(
     cx: &Context,
     request: CallRegistryRequest<'_>,
 ) -> CallRegistryResponse<'static> {
-    // Copy at most one byte more than the limit. That is enough for the registry to reject an oversized body.
+    // Copy at most one byte more than the limit. That is enough for the registry to refuse an oversized body.
     let body = Bytes::copy_from_slice(request.body.get(..=BODY_BYTES_MAX).unwrap_or(&request.body));
     let rest = RestRequest {
         method: request.method.into_owned(),

@@ -4,14 +4,14 @@ use ottla_wire::messages::coordinate_remote::{CoordinateRemoteRequest, Coordinat
 
 use crate::authorize::Operation;
 use crate::context::Context;
-use crate::remote::{Call, authorize_and_ask_tiering_thread};
+use crate::remote::{Call, ask_tiering_thread_for_client};
 
 pub(crate) async fn handle(
     cx: &Context,
     request: CoordinateRemoteRequest<'_>,
 ) -> CoordinateRemoteResponse<'static> {
     let (error_code, error_message, outcome) =
-        authorize_and_ask_tiering_thread(cx, Operation::ClusterAction, |answer| {
+        ask_tiering_thread_for_client(cx, Operation::ClusterAction, |answer| {
             Call::Coordinate(request.step.into_owned(), answer)
         })
         .await;

@@ -126,7 +126,7 @@ pub(crate) fn topic_with_defaults(name: &str) -> CreatableTopic<'_> {
     }
 }
 
-/// Creates topics automatically, as if the client had sent `CreateTopics`, and returns the error of each rejected topic.
+/// Creates topics automatically, as if the client had sent `CreateTopics`, and returns the error of each refused topic.
 ///
 /// A topic may be missing even if no error is returned for it, because timeouts, throttling and controller changes are only logged.
 pub(crate) async fn request_auto_creation(

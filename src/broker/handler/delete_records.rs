@@ -37,10 +37,7 @@ pub(crate) async fn handle<'r>(
     let mut parts = Vec::new();
     for topic in &request.topics {
         for asked in &topic.partitions {
-            parts.push(
-                validate_request_and_advance_tiered_log_start(cx, &topic.name, asked, deadline)
-                    .await,
-            );
+            parts.push(prepare_deletion(cx, &topic.name, asked, deadline).await);
         }
     }
     let wait = PendingResults::new(parts.len());
@@ -106,7 +103,7 @@ pub(crate) async fn handle<'r>(
 /// Validates the request for one partition. Returns the partition's leader replica, and the offset below which records are to be
 /// deleted. An offset of `None` stands for the high watermark.
 /// For a tiered partition, this also records the new log start offset in the metadata.
-async fn validate_request_and_advance_tiered_log_start(
+async fn prepare_deletion(
     cx: &Context,
     topic: &str,
     asked: &DeleteRecordsPartition,
@@ -115,7 +112,7 @@ async fn validate_request_and_advance_tiered_log_start(
     if !authorize(cx, Operation::Delete, Resource::Topic(topic)) {
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
-    if read_only::rejection_reason(cx).is_some() {
+    if read_only::refusal_reason(cx).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
     let named = TopicNameOrId::Name(topic);
@@ -137,7 +134,7 @@ async fn validate_request_and_advance_tiered_log_start(
     if !image.is_tiered(replica.key().topic) {
         return Ok((replica, before));
     }
-    // Reject a mirrored topic here. The replica would reject it too, but only after the new start offset was recorded in the metadata.
+    // Refuse a mirrored topic here. The replica would refuse it too, but only after the new start offset was recorded in the metadata.
     if image.mirrors().writer_of(replica.key().topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }

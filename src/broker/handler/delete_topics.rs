@@ -39,18 +39,15 @@ pub(crate) async fn handle<'r>(
     let image = cx.broker.metadata.image();
     let (states, twice) =
         repeated::split_unique_and_repeated(states, |state| (state.name.clone(), state.topic_id));
-    let duplicate = (
-        ErrorCode::InvalidRequest,
-        "Duplicate topic name or topic id.",
-    );
+    let duplicate = "Duplicate topic name or topic id.";
     let mut responses: Vec<_> = twice
         .into_iter()
-        .map(|state| error_result(state, duplicate))
+        .map(|state| error_result(state, ErrorCode::InvalidRequest, duplicate))
         .collect();
     let mut asked = Vec::with_capacity(states.len());
     let mut mutations = cx.controller_mutation_budget(FIRST_VERSION_WITH_QUOTA_ERROR);
     for mut state in states {
-        let checked = validate_and_authorize_deletion(cx, &image, &mut state).and_then(|topic| {
+        let checked = check_deletion(cx, &image, &mut state).and_then(|topic| {
             let code = ErrorCode::ThrottlingQuotaExceeded;
             let is_admitted = mutations.try_spend(partition_count(&image, &topic));
             is_admitted
@@ -59,7 +56,7 @@ pub(crate) async fn handle<'r>(
         });
         match checked {
             Ok(topic) => asked.push((state, topic)),
-            Err(refusal) => responses.push(error_result(state, refusal)),
+            Err((code, message)) => responses.push(error_result(state, code, message)),
         }
     }
     let topics = asked.iter().map(|(_, topic)| topic.clone()).collect();
@@ -95,7 +92,7 @@ pub(crate) async fn handle<'r>(
                 error_code: ErrorCode::None,
                 error_message: None,
             },
-            Err(refusal) => error_result(state, refusal),
+            Err((code, message)) => error_result(state, code, message),
         });
     }
     DeleteTopicsResponse {
@@ -106,7 +103,8 @@ pub(crate) async fn handle<'r>(
 
 fn error_result<'r>(
     state: DeleteTopicState<'r>,
-    (error_code, message): (ErrorCode, impl Into<Cow<'r, str>>),
+    error_code: ErrorCode,
+    message: impl Into<Cow<'r, str>>,
 ) -> DeletableTopicResult<'r> {
     DeletableTopicResult {
         name: state.name,
@@ -126,7 +124,7 @@ fn partition_count(image: &MetadataImage, topic: &TopicRef) -> u64 {
 
 /// Validates and authorizes the deletion of one topic. If a deletion by id is denied but the principal may describe the topic, the topic's
 /// name is added to `state` for the response.
-fn validate_and_authorize_deletion(
+fn check_deletion(
     cx: &Context,
     image: &MetadataImage,
     state: &mut DeleteTopicState<'_>,
@@ -159,7 +157,7 @@ fn validate_and_authorize_deletion(
         }
         TopicRef::Name(_) => {}
         TopicRef::Id(id) => {
-            // Reject an id that is not in `image`, because the ACL check needs the topic's name. If the id were passed on, the controller
+            // Refuse an id that is not in `image`, because the ACL check needs the topic's name. If the id were passed on, the controller
             // might find the topic in its newer metadata, and delete it without an ACL check.
             let Some(name) = image.topics().by_id(*id).map(|topic| topic.name()) else {
                 if !permits(cx, Operation::Delete, Resource::Cluster) {

@@ -24,7 +24,7 @@ pub(crate) async fn handle(
     cx: &Context,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse<'static> {
-    if let Some((error_code, message)) = reason_to_reject_request(cx, request.endpoint_type) {
+    if let Some((error_code, message)) = refusal_of_request(cx, request.endpoint_type) {
         return DescribeClusterResponse {
             error_code,
             error_message: Some(message.into()),
@@ -53,7 +53,7 @@ pub(crate) async fn handle(
     }
 }
 
-fn reason_to_reject_request(cx: &Context, endpoint_type: i8) -> Option<(ErrorCode, String)> {
+fn refusal_of_request(cx: &Context, endpoint_type: i8) -> Option<(ErrorCode, String)> {
     let is_to_quorum = cx.connection.is_to_quorum;
     // As in Kafka, a controller requires the Alter permission for this request, while a broker requires no permission.
     if is_to_quorum && !authorize(cx, Operation::Alter, Resource::Cluster) {

@@ -28,7 +28,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeConfigsRequest<'r>,
 ) -> DescribeConfigsResponse<'r> {
-    let shape = RequestedOptionalFields {
+    let optional_fields = RequestedOptionalFields {
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };
@@ -61,7 +61,7 @@ pub(crate) async fn handle<'r>(
                 activity::statistics_as_config_entries(cx, &resource.resource_name, &names).await;
             found.map_err(|code| (code, None))
         };
-        let mut result = resource_result(resource, found, shape);
+        let mut result = resource_result(resource, found, optional_fields);
         if is_activity && !result.error_code.is_error() {
             result.error_message =
                 activity::incomplete_group_list_warning(cx, &result.resource_name).map(Into::into);
@@ -84,7 +84,7 @@ struct RequestedOptionalFields {
 fn resource_result(
     resource: DescribeConfigsResource<'_>,
     found: Result<Vec<ConfigEntry>, ErrorCodeAndMessage>,
-    shape: RequestedOptionalFields,
+    optional_fields: RequestedOptionalFields,
 ) -> DescribeConfigsResult<'_> {
     let (error_code, error_message, entries) = match found {
         Ok(entries) => (ErrorCode::None, None, entries),
@@ -97,7 +97,7 @@ fn resource_result(
     let configs = entries
         .into_iter()
         .filter(is_wanted)
-        .map(|entry| config_response(entry, shape));
+        .map(|entry| config_response(entry, optional_fields));
     DescribeConfigsResult {
         error_code,
         error_message,
@@ -244,9 +244,9 @@ fn dynamic_broker_configs(layers: Layers<'_>) -> Vec<ConfigEntry> {
 
 fn config_response(
     entry: ConfigEntry,
-    shape: RequestedOptionalFields,
+    optional_fields: RequestedOptionalFields,
 ) -> DescribeConfigsResourceResult<'static> {
-    let synonyms = if shape.synonyms {
+    let synonyms = if optional_fields.synonyms {
         entry.synonyms
     } else {
         Vec::new()
@@ -264,6 +264,8 @@ fn config_response(
         is_sensitive: entry.is_sensitive,
         synonyms: synonyms.collect(),
         config_type: entry.kind.wire_code(),
-        documentation: shape.documentation.then(|| entry.documentation.into()),
+        documentation: optional_fields
+            .documentation
+            .then(|| entry.documentation.into()),
     }
 }

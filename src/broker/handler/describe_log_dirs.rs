@@ -138,7 +138,7 @@ async fn log_size_bytes(cx: &Context, replica: &Replica, dir: &Arc<LogDir>) -> u
         Some(state) if !state.is_dirty && state.active_base <= state.log_start => state.active_size,
         Some(_) => {
             cx.broker
-                .workers
+                .worker_pools
                 .run_with_growing_budget(move |_| Some(dir.size_on_disk(key)))
                 .await
         }

@@ -18,15 +18,14 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeMirrorsRequest<'r>,
 ) -> DescribeMirrorsResponse<'r> {
-    let (error_code, error_message, mirrors) =
-        match parse_query_and_authorize_credential_export(cx, request) {
-            Ok(asked) => call_mirror_task(cx, Operation::Describe, asked).await,
-            Err(reason) => (
-                ErrorCode::ClusterAuthorizationFailed,
-                Some(reason.into()),
-                Vec::new(),
-            ),
-        };
+    let (error_code, error_message, mirrors) = match authorized_query(cx, request) {
+        Ok(asked) => call_mirror_task(cx, Operation::Describe, asked).await,
+        Err(reason) => (
+            ErrorCode::ClusterAuthorizationFailed,
+            Some(reason.into()),
+            Vec::new(),
+        ),
+    };
     DescribeMirrorsResponse {
         throttle_time_ms: 0,
         error_code,
@@ -35,10 +34,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-fn parse_query_and_authorize_credential_export(
-    cx: &Context,
-    request: DescribeMirrorsRequest<'_>,
-) -> Result<Asked, String> {
+/// Parses the query, and decides whether the caller may export credentials.
+fn authorized_query(cx: &Context, request: DescribeMirrorsRequest<'_>) -> Result<Asked, String> {
     let image = cx.broker.metadata.image();
     match request.scope {
         INVENTORY_SCOPE => Ok(Asked::Inventory {

@@ -22,7 +22,7 @@ pub(crate) async fn handle(cx: &Context, request: DescribeNodesRequest) -> Descr
     if !authorize(cx, Operation::Describe, Resource::Cluster) {
         return refused(ErrorCode::ClusterAuthorizationFailed);
     }
-    if cx.unanswered.is_some() {
+    if cx.forward_error.is_some() {
         return refused(ErrorCode::NotLeaderOrFollower);
     }
     let (quorum, image) = (cx.broker.admin.quorum.metrics(), cx.broker.metadata.image());

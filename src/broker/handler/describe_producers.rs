@@ -25,7 +25,7 @@ pub(crate) async fn handle<'r>(
 ) -> DescribeProducersResponse<'r> {
     let mut response = DescribeProducersResponse::default();
     for asked in request.topics {
-        let topic = find_topic_and_authorize_read(cx, &asked.name);
+        let topic = find_readable_topic(cx, &asked.name);
         let mut partitions = Vec::with_capacity(asked.partition_indexes.len());
         for partition_index in asked.partition_indexes {
             let producers = match &topic {
@@ -36,7 +36,11 @@ pub(crate) async fn handle<'r>(
                 partition_index,
                 error_code: producers.as_ref().err().copied().unwrap_or_default(),
                 error_message: None,
-                active_producers: producers.iter().flatten().map(producer_response).collect(),
+                active_producers: producers
+                    .iter()
+                    .flatten()
+                    .map(|(id, entry)| producer_response(*id, entry))
+                    .collect(),
             });
         }
         response.topics.push(TopicResponse {
@@ -47,7 +51,8 @@ pub(crate) async fn handle<'r>(
     response
 }
 
-fn find_topic_and_authorize_read(cx: &Context, name: &str) -> Result<Arc<TopicImage>, ErrorCode> {
+/// Finds the topic, and checks that the client may read it.
+fn find_readable_topic(cx: &Context, name: &str) -> Result<Arc<TopicImage>, ErrorCode> {
     check_name(name).map_err(|_| ErrorCode::InvalidTopicException)?;
     let image = cx.broker.metadata.load();
     let found = find_allowed_topic(cx, &image, Operation::Read, TopicNameOrId::Name(name));
@@ -73,7 +78,7 @@ async fn partition_producers(
         .ok_or(ErrorCode::NotLeaderOrFollower)
 }
 
-fn producer_response((id, entry): &(ProducerId, ProducerEntry)) -> ProducerState {
+fn producer_response(id: ProducerId, entry: &ProducerEntry) -> ProducerState {
     ProducerState {
         producer_id: id.get(),
         producer_epoch: ProducerEpoch::to_wire(entry.epoch()).into(),

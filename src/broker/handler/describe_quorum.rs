@@ -38,7 +38,7 @@ pub(crate) async fn handle<'r>(
     if metrics.leader != Some(metrics.node) {
         return error_response(ErrorCode::NotLeaderOrFollower);
     }
-    // Reject the request if this leader cannot reach a majority of the voters. In Kafka, such a leader resigns and then also returns
+    // Refuse the request if this leader cannot reach a majority of the voters. In Kafka, such a leader resigns and then also returns
     // `NOT_LEADER_OR_FOLLOWER`.
     if let Some(silent) = metrics.lost_majority() {
         return DescribeQuorumResponse {

@@ -4,14 +4,14 @@ use ottla_wire::messages::describe_remote::{DescribeRemoteRequest, DescribeRemot
 
 use crate::authorize::Operation;
 use crate::context::Context;
-use crate::remote::{Call, authorize_and_ask_tiering_thread};
+use crate::remote::{Call, ask_tiering_thread_for_client};
 
 pub(crate) async fn handle(
     cx: &Context,
     _: DescribeRemoteRequest,
 ) -> DescribeRemoteResponse<'static> {
     let (error_code, error_message, status) =
-        authorize_and_ask_tiering_thread(cx, Operation::Describe, Call::Describe).await;
+        ask_tiering_thread_for_client(cx, Operation::Describe, Call::Describe).await;
     DescribeRemoteResponse {
         throttle_time_ms: 0,
         error_code,

@@ -39,7 +39,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeShareGroupOffsetsRequest<'r>,
 ) -> DescribeShareGroupOffsetsResponse<'r> {
-    let extras = RequestedOptionalFields {
+    let optional_fields = RequestedOptionalFields {
         with_counts: request.with_counts,
         with_progress: request.with_progress,
     };
@@ -50,11 +50,17 @@ pub(crate) async fn handle<'r>(
         .into_iter()
         .filter(|it| seen.insert(it.group_id.clone()))
     {
-        let (topics, refusal) =
-            match describe_group_offsets(cx, &group.group_id, group.topics, extras).await {
-                Ok(topics) => (topics, Refusal::default()),
-                Err(refusal) => (Vec::new(), refusal),
-            };
+        let (topics, refusal) = match describe_group_offsets(
+            cx,
+            &group.group_id,
+            group.topics,
+            optional_fields,
+        )
+        .await
+        {
+            Ok(topics) => (topics, Refusal::default()),
+            Err(refusal) => (Vec::new(), refusal),
+        };
         groups.push(Group {
             group_id: group.group_id,
             topics,
@@ -78,13 +84,15 @@ impl Broker {
         let broker = self.clone();
         let work = move |core| async move {
             let cx = Context::for_internal_request(broker, core, ApiKey::DescribeShareGroupOffsets);
-            let extras = RequestedOptionalFields {
+            let optional_fields = RequestedOptionalFields {
                 with_counts: true,
                 with_progress: false,
             };
-            describe_group_offsets(&cx, &group, None, extras).await.ok()
+            describe_group_offsets(&cx, &group, None, optional_fields)
+                .await
+                .ok()
         };
-        self.aside.run_job(work).await.flatten()
+        self.long_requests.run_job(work).await.flatten()
     }
 }
 
@@ -92,7 +100,7 @@ async fn describe_group_offsets<'r>(
     cx: &Context,
     id: &str,
     wanted: Option<Vec<Wanted<'r>>>,
-    extras: RequestedOptionalFields,
+    optional_fields: RequestedOptionalFields,
 ) -> Result<Vec<Topic<'r>>, Refusal> {
     let group = check_group_access(cx, Operation::Describe, id)?;
     session::check_partition_count(
@@ -140,14 +148,14 @@ async fn describe_group_offsets<'r>(
                 partition.start_offset = progress.start.max(log.log_start_offset);
                 partition.lag = progress.lag(log.log_start_offset, log.high_watermark);
             }
-            if extras.with_progress {
+            if optional_fields.with_progress {
                 let state = Stored {
                     progress: Some(progress.clone()),
                     ..Stored::default()
                 };
                 partition.progress = Some(store::encode_state(&cx.broker, &state)?.into());
             }
-            if extras.with_counts {
+            if optional_fields.with_counts {
                 fill_delivery_statistics(
                     partition,
                     progress,

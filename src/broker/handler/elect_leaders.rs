@@ -39,7 +39,7 @@ pub(crate) async fn handle<'r>(
         let controller = &cx.broker.admin.controller;
         let command = ElectLeaders { kind, partitions };
         let mut outcome = controller.elect_leaders(command).await?;
-        unclean_recovery::query_replicas_and_retry_elections(&cx.broker, &mut outcome).await?;
+        unclean_recovery::retry_unanswered_elections(&cx.broker, &mut outcome).await?;
         Ok(outcome)
     };
     match cx.await_controller(request.timeout_ms, elected).await {
@@ -117,7 +117,7 @@ fn topic_response<'r>(elections: TopicElections) -> ReplicaElectionResult<'r> {
     }
 }
 
-/// Rejects the whole request. The error is repeated for each partition, because version 0 has no top-level error code.
+/// Refuses the whole request. The error is repeated for each partition, because version 0 has no top-level error code.
 fn error_response<'r>(
     request: ElectLeadersRequest<'r>,
     error_code: ErrorCode,

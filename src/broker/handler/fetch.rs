@@ -15,7 +15,7 @@
 //! # Consumers
 //!
 //! - Invariant R7: a consumer gets only records below the high watermark or, with `read_committed`, below the last stable offset.
-//!   These two offsets are taken from the same snapshot of the partition as the records, so they are consistent.
+//!   These two offsets are taken from the same view of the partition as the records, so they are consistent.
 //! - If `replica.selector.class` enables it, a consumer that names its rack may be redirected to a replica in that rack, where it reads
 //!   committed records (KIP-392).
 //!
@@ -129,7 +129,7 @@ pub(crate) fn start_fetch(cx: Context, body: Body) -> Reply {
     learned.is_follower.set(follower.is_some());
 
     let admission = if fetch.session.needs_session_cache() {
-        lock_and_resize_session_cache(&cx).admit(clock::mono(), &fetch.session)
+        lock_session_cache(&cx).admit(clock::mono(), &fetch.session)
     } else {
         Ok(Admission::Sessionless)
     };
@@ -165,21 +165,22 @@ pub(crate) fn start_fetch(cx: Context, body: Body) -> Reply {
         started_fetch_count: 0,
         remote: None,
     };
-    let is_behind = admitted.begin_fetch_and_select_partitions(&cx);
+    let is_behind = admitted.begin_fetch(&cx);
     if !is_behind || *cx.broker.applied.borrow() >= admitted.metadata_version {
-        return record_follower_progress_and_serve(cx, admitted);
+        return serve_in_order(cx, admitted);
     }
     // Record a follower's fetch offsets before waiting for this broker to apply the metadata. Otherwise they could be lost: during the
     // wait, the response to an earlier fetch may mark the partitions as fully read, and this fetch would then skip them.
     read::report_follower_progress(&admitted);
     Reply::waiting(async move {
         partitions::await_metadata_applied(&cx.broker, admitted.metadata_version).await;
-        admitted.begin_fetch_and_select_partitions(&cx);
-        record_follower_progress_and_serve(cx, admitted)
+        admitted.begin_fetch(&cx);
+        serve_in_order(cx, admitted)
     })
 }
 
-fn lock_and_resize_session_cache(cx: &Context) -> MutexGuard<'_, SessionCache> {
+/// Locks the session cache, and updates its memory limits.
+fn lock_session_cache(cx: &Context) -> MutexGuard<'_, SessionCache> {
     let mut sessions = cx.broker.sessions.lock();
     sessions.scale_memory_limits(
         cx.broker
@@ -194,10 +195,10 @@ fn lock_and_resize_session_cache(cx: &Context) -> MutexGuard<'_, SessionCache> {
 
 /// Records a follower's fetch offsets as its acknowledgements. Then serves the fetch, once the session's earlier fetches are answered and
 /// the follower's limit on bytes in flight allows a response.
-fn record_follower_progress_and_serve(cx: Context, admitted: AdmittedFetch) -> Reply {
+fn serve_in_order(cx: Context, admitted: AdmittedFetch) -> Reply {
     read::report_follower_progress(&admitted);
     if admitted.fetch.session.grant.is_none() || admitted.visit.may_read_now() {
-        read_then_answer_or_wait(cx, admitted)
+        serve_now(cx, admitted)
     } else {
         Reply::waiting(park::serve_after_earlier_fetches(cx, admitted))
     }
@@ -205,33 +206,27 @@ fn record_follower_progress_and_serve(cx: Context, admitted: AdmittedFetch) -> R
 
 /// Reads the partitions, and then either responds or waits for more records. The read continues asynchronously if it needs the disk or is
 /// too large to do without yielding.
-fn read_then_answer_or_wait(cx: Context, mut admitted: AdmittedFetch) -> Reply {
-    let mut reading = FetchResults::new(&admitted);
-    let progress = steps::read_on_connection_thread(&cx, &admitted, &mut reading);
+fn serve_now(cx: Context, mut admitted: AdmittedFetch) -> Reply {
+    let mut results = FetchResults::new(&admitted);
+    let progress = steps::read_on_connection_thread(&cx, &admitted, &mut results);
     if progress == ReadStepOutcome::Done {
-        return answer_or_wait_in_purgatory(cx, admitted, reading);
+        return answer_or_park(cx, admitted, results);
     }
     Reply::waiting(async move {
-        let reading = steps::read_remaining(&cx, &mut admitted, reading, progress).await;
-        answer_or_wait_in_purgatory(cx, admitted, reading)
+        let results = steps::read_remaining(&cx, &mut admitted, results, progress).await;
+        answer_or_park(cx, admitted, results)
     })
 }
 
 /// Makes the fetch wait in the purgatory for more records. Responds at once instead if the purgatory is full, or if the fetch need not
 /// wait, for example because it already has `min_bytes`.
-fn answer_or_wait_in_purgatory(
-    cx: Context,
-    admitted: AdmittedFetch,
-    reading: FetchResults,
-) -> Reply {
-    if reading.should_respond_now(&admitted.fetch) {
-        return answer(&cx, &admitted, reading);
+fn answer_or_park(cx: Context, admitted: AdmittedFetch, results: FetchResults) -> Reply {
+    if results.should_respond_now(&admitted.fetch) {
+        return answer(&cx, &admitted, results);
     }
     match cx.broker.purgatory.try_reserve_slot() {
-        Some(place) => Reply::waiting(park::wait_for_records_then_answer(
-            cx, admitted, reading, place,
-        )),
-        None => answer(&cx, &admitted, reading),
+        Some(place) => Reply::waiting(park::answer_when_ready(cx, admitted, results, place)),
+        None => answer(&cx, &admitted, results),
     }
 }
 

@@ -26,14 +26,14 @@ pub(crate) async fn handle<'r>(
         .client_metrics
         .subscribe(identify_client(cx, instance))
     {
-        Ok(terms) => GetTelemetrySubscriptionsResponse {
+        Ok(merged_subscription) => GetTelemetrySubscriptionsResponse {
             client_instance_id: instance,
-            subscription_id: terms.id,
+            subscription_id: merged_subscription.id,
             accepted_compression_types: COMPRESSION_TYPES.to_vec(),
-            push_interval_ms: terms.interval_ms.cast_signed(),
+            push_interval_ms: merged_subscription.interval_ms.cast_signed(),
             telemetry_max_bytes: size_max.cast_signed(),
             delta_temporality: true,
-            requested_metrics: terms
+            requested_metrics: merged_subscription
                 .metrics
                 .iter()
                 .map(|name| name.clone().into())

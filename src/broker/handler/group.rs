@@ -67,7 +67,7 @@ pub(super) fn check_member_access(cx: &Context, group: &str) -> Result<GroupId, 
     Ok(GroupId::from(group))
 }
 
-/// Authorizes `operation` on the group. Also rejects the request if the cluster's read-only mode forbids it.
+/// Authorizes `operation` on the group. Also refuses the request if the cluster's read-only mode forbids it.
 pub(super) fn check_access(
     cx: &Context,
     operation: Operation,

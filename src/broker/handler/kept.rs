@@ -30,7 +30,7 @@ pub(super) async fn ask_controller_to_alter_deleted_topic(
     timeout_ms: i32,
     change: AlterKeptTopics,
 ) -> CodeAndMessage {
-    // If the feature level is too low for restoring deleted topics, reject the request here. At such a level, brokers do not forward these
+    // If the feature level is too low for restoring deleted topics, refuse the request here. At such a level, brokers do not forward these
     // requests to the controller.
     if !cx.broker.metadata.load().supports(Feature::KeptTopics) {
         return code_and_message(&KeptTopicError::NotKept);

@@ -77,7 +77,7 @@ pub(crate) async fn handle<'r>(
     cx: &Context,
     request: ListOffsetsRequest<'r>,
 ) -> ListOffsetsResponse<'r> {
-    let reach = match (request.replica_id, request.isolation_level) {
+    let upper_bound = match (request.replica_id, request.isolation_level) {
         (CONSUMER_REPLICA_ID, READ_COMMITTED) => UpperBound::LastStable,
         (CONSUMER_REPLICA_ID, _) => UpperBound::HighWatermark,
         (DEBUGGING_REPLICA_ID, _) => UpperBound::LocalLogEnd,
@@ -109,7 +109,7 @@ pub(crate) async fn handle<'r>(
             } else if asked_twice.contains(&(topic.name.clone(), index)) {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                find_offset(cx, &topic.name, partition, reach, deadline).await
+                find_offset(cx, &topic.name, partition, upper_bound, deadline).await
             };
             partition_response(index, found)
         });
@@ -149,14 +149,14 @@ async fn find_offset(
     cx: &Context,
     topic: &str,
     asked: &ListOffsetsPartition,
-    reach: UpperBound,
+    upper_bound: UpperBound,
     deadline: MonoMillis,
 ) -> Result<Option<TimestampHit>, ErrorCode> {
     let wanted = OffsetSpec::from_timestamp(asked.timestamp, cx.version)
         .ok_or(ErrorCode::UnsupportedVersion)?;
     let named = TopicNameOrId::Name(topic);
     let (index, epoch) = (asked.partition_index, asked.current_leader_epoch);
-    if matches!(reach, UpperBound::LocalLogEnd)
+    if matches!(upper_bound, UpperBound::LocalLogEnd)
         && let Some((replica, followed)) =
             partitions::find_follower_replica_and_view(cx, named, index, epoch).await?
     {
@@ -173,7 +173,7 @@ async fn find_offset(
         .await;
     }
     let (replica, led) = partitions::find_leader_replica_and_view(cx, named, index, epoch).await?;
-    let end = match reach {
+    let end = match upper_bound {
         UpperBound::LocalLogEnd | UpperBound::LogEnd => led.log.log_end(),
         UpperBound::HighWatermark => led.high_watermark(),
         UpperBound::LastStable => led.last_stable_offset(),
@@ -193,7 +193,7 @@ async fn find_offset(
     .await?;
     // KIP-207: a new leader's high watermark may be below an end offset that the previous leader has reported. Until the high watermark
     // reaches the start of this leader epoch, a consumer therefore gets a retriable error instead of the end offset.
-    let is_vouched = matches!(reach, UpperBound::LocalLogEnd | UpperBound::LogEnd)
+    let is_vouched = matches!(upper_bound, UpperBound::LocalLogEnd | UpperBound::LogEnd)
         || led.high_watermark() >= led.state.epoch_start;
     let is_beyond = found.is_none_or(|hit| hit.offset >= end);
     match wanted {

@@ -34,7 +34,7 @@ pub(crate) async fn handle<'r>(
             ..error_response(ErrorCode::ClusterAuthorizationFailed)
         };
     }
-    if cx.unanswered.is_some() {
+    if cx.forward_error.is_some() {
         return error_response(ErrorCode::NotController);
     }
     let image = cx.broker.metadata.image();

@@ -4,14 +4,14 @@ use ottla_wire::messages::manage_remote::{ManageRemoteRequest, ManageRemoteRespo
 
 use crate::authorize::Operation;
 use crate::context::Context;
-use crate::remote::{Call, authorize_and_ask_tiering_thread};
+use crate::remote::{Call, ask_tiering_thread_for_client};
 
 pub(crate) async fn handle(
     cx: &Context,
     request: ManageRemoteRequest<'_>,
 ) -> ManageRemoteResponse<'static> {
     let (error_code, error_message, ticket) =
-        authorize_and_ask_tiering_thread(cx, Operation::Alter, |answer| {
+        ask_tiering_thread_for_client(cx, Operation::Alter, |answer| {
             Call::Manage(request.action.into_owned(), answer)
         })
         .await;

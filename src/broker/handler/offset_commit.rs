@@ -1,7 +1,7 @@
 //! `OffsetCommit`: stores a group's committed offsets.
 //!
-//! The handler rejects unknown and unauthorized partitions individually, and sends the remaining offsets to the group coordinator.
-//! The coordinator can reject the whole commit, or a single offset, for example because its metadata string is too long.
+//! The handler refuses unknown and unauthorized partitions individually, and sends the remaining offsets to the group coordinator.
+//! The coordinator can refuse the whole commit, or a single offset, for example because its metadata string is too long.
 
 use std::time::Duration;
 
@@ -73,12 +73,12 @@ fn check_and_collect_offsets<'r>(
             .map_err(|missing| missing.error_code())
     });
     let check = |partition: &OffsetCommitRequestPartition<'_>| {
-        let position = (partition.committed_offset, partition.committed_leader_epoch);
         let metadata = partition.committed_metadata.as_deref();
         offsets.push(build_offset_to_commit(
             found?,
             partition.partition_index,
-            position,
+            partition.committed_offset,
+            partition.committed_leader_epoch,
             metadata,
         )?);
         Ok(())
@@ -103,7 +103,8 @@ fn check_and_collect_offsets<'r>(
 pub(super) fn build_offset_to_commit(
     topic: &TopicImage,
     partition: i32,
-    (offset, leader_epoch): (i64, i32),
+    offset: i64,
+    leader_epoch: i32,
     metadata: Option<&str>,
 ) -> Result<NewOffset, ErrorCode> {
     partitions::find_partition(topic, partition).map_err(|missing| missing.error_code())?;

@@ -144,7 +144,7 @@ async fn fetch_group_offsets<'r>(
                     by_topic.filter_map(|all| Some((all.first()?.of.topic.clone(), all.len()))),
                 );
             }
-            // As in Kafka, topics are listed in request order, with the rejected topics last.
+            // As in Kafka, topics are listed in request order, with the refused topics last.
             let mut answers = topic_responses(cx, allowed, offsets);
             answers.extend(denied);
             OffsetFetchResponseGroup {
@@ -162,9 +162,9 @@ async fn fetch_from_coordinator(
     group: &str,
     fetch: FetchOffsets,
 ) -> Result<Vec<FetchedOffset>, GroupError> {
-    // Invariant C2: reject the request if this broker's metadata are known to be out of date. A broker that merely cannot reach the
-    // controller keeps serving, because librdkafka does not retry a rejected request.
-    cx.broker.contact.await_catch_up_after_process_pause().await;
+    // Invariant C2: refuse the request if this broker's metadata are known to be out of date. A broker that merely cannot reach the
+    // controller keeps serving, because librdkafka does not retry a refused request.
+    cx.broker.contact.await_catch_up_after_pause().await;
     if cx.broker.contact.has_unapplied_fencing() {
         return Err(GroupError::NotCoordinator);
     }

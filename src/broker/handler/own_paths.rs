@@ -1,4 +1,4 @@
-//! Validates config changes that name this broker's key store, trust store or log directories.
+//! Validates config changes that name this broker's key store, trust store or data directories.
 //!
 //! The broker validates such a change before forwarding the request, because the controller has no access to the broker's files.
 
@@ -26,8 +26,8 @@ struct ResourceChanges {
     values: Vec<(String, Option<String>)>,
 }
 
-/// Returns a response that rejects the whole request, if the request names key stores, trust stores or directories that cannot be used.
-pub(crate) async fn reject_unusable_paths(cx: &Context, body: &Body) -> Option<Reply> {
+/// Returns a response that refuses the whole request, if the request names key stores, trust stores or directories that cannot be used.
+pub(crate) async fn refuse_unusable_paths(cx: &Context, body: &Body) -> Option<Reply> {
     let changes = decode_changes(cx, body)?;
     // Skip the checks for an unauthorized client, so that it learns nothing about this node's files. The controller denies its request.
     if !permits(cx, Operation::AlterConfigs, Resource::Cluster) {
@@ -91,8 +91,8 @@ fn check_cordoned_dirs(cx: &Context, change: &ResourceChanges) -> Result<(), Str
         return cordon::check(value, &cx.broker.config.storage.dirs)
             .map_err(|error| error.to_string());
     }
-    // Reject directory paths that are meant for another broker. An empty resource name stands for the cluster-wide defaults. That case
-    // passes here, because the controller rejects it.
+    // Refuse directory paths that are meant for another broker. An empty resource name stands for the cluster-wide defaults. That case
+    // passes here, because the controller refuses it.
     if cordon::has_paths(value) && !change.name.is_empty() {
         return Err(format!(
             "Unexpected broker id, expected {own}, but received {}: send paths for \
@@ -112,8 +112,8 @@ async fn check_paths(cx: &Context, change: &ResourceChanges) -> Result<(), Strin
         .any(|(key, _)| store_key(key).is_some());
     let own = cx.broker.id;
     if change.name.parse() != Ok(own.get()) {
-        // Reject a change of another broker's TLS key store or trust store. An empty resource name stands for the cluster-wide defaults.
-        // That case passes here, because the controller rejects it.
+        // Refuse a change of another broker's TLS key store or trust store. An empty resource name stands for the cluster-wide defaults.
+        // That case passes here, because the controller refuses it.
         if names_stores && !change.name.is_empty() {
             return Err(format!(
                 "Unexpected broker id, expected {own}, but received {}: send a change of certificates to the broker that it is for.",

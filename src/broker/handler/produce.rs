@@ -64,10 +64,10 @@ const LOG_OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// Writes are delayed when the disk cannot keep up. A delay shorter than this is skipped, because the timer would stretch it to at
 /// least 1 ms.
 const BACKPRESSURE_DELAY_MIN: Duration = Duration::from_micros(500);
-/// If a request has more partitions than this, its handler yields after each [`APPEND_TIME_SLICE`], so that the thread can serve other
+/// If a request has more partitions than this, its handler yields after each [`APPEND_TURN_DURATION`], so that the thread can serve other
 /// connections.
 const APPENDS_WITHOUT_YIELD_MAX: usize = 16;
-const APPEND_TIME_SLICE: Duration = Duration::from_millis(2);
+const APPEND_TURN_DURATION: Duration = Duration::from_millis(2);
 /// The first version that allows zstd compression.
 const FIRST_VERSION_WITH_ZSTD: i16 = 7;
 const FIRST_VERSION_WITH_TOPIC_IDS: i16 = 13;
@@ -80,11 +80,11 @@ struct ResolvedRequest {
     acks: i16,
     deadline: MonoMillis,
     topics: Vec<RequestedTopic>,
-    parts: Vec<PartitionBatch>,
+    batches: Vec<PartitionBatch>,
     is_behind: bool,
     /// The transactional id and the producer of the request's transactional batches, if there are any.
     claim: Option<TransactionIdentity>,
-    schema_refusals: schemas::RejectionResponses,
+    schema_refusals: schemas::RefusalResponses,
 }
 
 #[derive(Debug)]
@@ -98,7 +98,7 @@ struct RequestedTopic {
 struct PartitionBatch {
     topic: usize,
     partition: i32,
-    /// The byte range of the batch within the request frame. `ResolvedRequest::parts` lists the batches in the order in which the frame
+    /// The byte range of the batch within the request frame. `ResolvedRequest::batches` lists the batches in the order in which the frame
     /// holds them.
     range: Range<usize>,
     target: Result<Arc<Replica>, ErrorCode>,
@@ -109,37 +109,37 @@ struct PartitionBatch {
 
 impl ResolvedRequest {
     /// Sets the error `code` on every batch that has no error yet, so that nothing is appended.
-    fn reject_all(mut self, code: ErrorCode) -> Self {
-        for part in self.parts.iter_mut().filter(|part| part.target.is_ok()) {
-            part.target = Err(code);
+    fn refuse_all(mut self, code: ErrorCode) -> Self {
+        for batch in self.batches.iter_mut().filter(|batch| batch.target.is_ok()) {
+            batch.target = Err(code);
         }
         self
     }
 }
 
 pub(crate) fn start(cx: Context, body: Body) -> Reply {
-    let plan = match decode_and_find_replicas(&cx, &body) {
-        Ok(plan) => plan,
+    let resolved = match resolve_request(&cx, &body) {
+        Ok(resolved) => resolved,
         Err(error) => return cx.close_as_malformed(error),
     };
-    if !plan.is_behind && !cx.broker.contact.is_catching_up_after_pause(clock::mono()) {
-        return validate_and_append(cx, body.frame, plan);
+    if !resolved.is_behind && !cx.broker.contact.is_catching_up_after_pause(clock::mono()) {
+        return validate_and_append(cx, body.frame, resolved);
     }
     Reply::held(async move {
-        cx.broker.contact.await_catch_up_after_process_pause().await;
-        if plan.is_behind {
+        cx.broker.contact.await_catch_up_after_pause().await;
+        if resolved.is_behind {
             let version = cx.broker.metadata.load().version();
             partitions::await_metadata_applied(&cx.broker, version).await;
         }
-        match decode_and_find_replicas(&cx, &body) {
-            Ok(plan) => validate_and_append(cx, body.frame, plan),
+        match resolve_request(&cx, &body) {
+            Ok(resolved) => validate_and_append(cx, body.frame, resolved),
             Err(error) => cx.close_as_malformed(error),
         }
     })
 }
 
-/// Rejects versions 0 to 2, which are advertised only for compatibility with old clients.
-pub(crate) fn reject_unsupported_version(cx: &Context, body: &Body) -> Reply {
+/// Refuses versions 0 to 2, which are advertised only for compatibility with old clients.
+pub(crate) fn refuse_unsupported_version(cx: &Context, body: &Body) -> Reply {
     tracing::warn!(
         peer = %cx.connection.peer,
         client_id = cx.client_id.as_deref(),
@@ -192,17 +192,18 @@ fn partition_error_response(
     }
 }
 
-fn decode_and_find_replicas(cx: &Context, body: &Body) -> Result<ResolvedRequest, DecodeError> {
+/// Decodes the request, and finds the replica for each batch.
+fn resolve_request(cx: &Context, body: &Body) -> Result<ResolvedRequest, DecodeError> {
     let mut reader = body.reader();
     let request = ProduceRequest::decode(&mut reader, cx.version)?;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let image = cx.broker.metadata.load();
     let now = clock::mono();
-    let mut plan = ResolvedRequest {
+    let mut resolved = ResolvedRequest {
         acks: request.acks,
         deadline: now.saturating_add(timeout),
         topics: Vec::with_capacity(request.topic_data.len()),
-        parts: Vec::new(),
+        batches: Vec::new(),
         is_behind: false,
         claim: None,
         schema_refusals: BTreeMap::new(),
@@ -238,19 +239,19 @@ fn decode_and_find_replicas(cx: &Context, body: &Body) -> Result<ResolvedRequest
                 (Some(code), _) => Err(code),
                 (None, Ok(topic)) => {
                     let leader = partitions::find_local_leader(&cx.broker, topic, data.index);
-                    plan.is_behind |= matches!(leader, Err(PartitionLookupError::NotApplied));
+                    resolved.is_behind |= matches!(leader, Err(PartitionLookupError::NotApplied));
                     if leader
                         .as_ref()
                         .is_ok_and(|replica| must_open_log_first(replica))
                     {
                         let opened_by = now.saturating_add(LOG_OPEN_TIMEOUT_MIN);
-                        plan.deadline = plan.deadline.max(opened_by);
+                        resolved.deadline = resolved.deadline.max(opened_by);
                     }
                     leader.map_err(|missing| missing.error_code())
                 }
             };
-            plan.parts.push(PartitionBatch {
-                topic: plan.topics.len(),
+            resolved.batches.push(PartitionBatch {
+                topic: resolved.topics.len(),
                 partition: data.index,
                 range: range_within(&body.frame, batch).unwrap_or(0..0),
                 target,
@@ -260,24 +261,24 @@ fn decode_and_find_replicas(cx: &Context, body: &Body) -> Result<ResolvedRequest
         }
         let settings = found.ok().and_then(|it| image.topic_overrides(it.id()));
         let schemas = settings.map(Strategy::required_by).unwrap_or_default();
-        plan.topics.push(RequestedTopic { name, id, schemas });
+        resolved.topics.push(RequestedTopic { name, id, schemas });
     }
     if !transactional.is_empty() {
         let may_write = |id: &&str| authorize(cx, Operation::Write, Resource::TransactionalId(id));
         match request.transactional_id.as_deref().filter(may_write) {
             Some(id) => match transaction::identify_producer(cx, id, &transactional) {
-                Ok(claim) => plan.claim = claim,
-                Err(code) => plan = plan.reject_all(code),
+                Ok(claim) => resolved.claim = claim,
+                Err(code) => resolved = resolved.refuse_all(code),
             },
             None => {
-                for part in &mut plan.parts {
-                    part.target = Err(ErrorCode::TransactionalIdAuthorizationFailed);
+                for batch in &mut resolved.batches {
+                    batch.target = Err(ErrorCode::TransactionalIdAuthorizationFailed);
                 }
             }
         }
     }
-    plan.is_behind &= !partitions::is_metadata_applied(&cx.broker, &image);
-    Ok(plan)
+    resolved.is_behind &= !partitions::is_metadata_applied(&cx.broker, &image);
+    Ok(resolved)
 }
 
 /// Whether the log has to be opened or created before anything can be written to it.
@@ -302,7 +303,7 @@ fn error_if_topic_is_not_writable(
 }
 
 /// Splits the frame into its batches, validates them, and appends them.
-fn validate_and_append(cx: Context, frame: BytesMut, mut plan: ResolvedRequest) -> Reply {
+fn validate_and_append(cx: Context, frame: BytesMut, mut resolved: ResolvedRequest) -> Reply {
     let mut checks = RequestValidation::new(cx.holding.clone());
     let arrival = Arrival {
         now: clock::wall(),
@@ -312,7 +313,7 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut plan: ResolvedRequest) 
     let mut rest = frame;
     let mut consumed = 0;
     let mut pause = Duration::ZERO;
-    for (part, asked) in plan.parts.iter().enumerate() {
+    for (batch_index, asked) in resolved.batches.iter().enumerate() {
         // A partition with null or empty records gets an empty buffer.
         let mut bytes = BytesMut::new();
         if asked.range.start >= consumed && !asked.range.is_empty() {
@@ -325,7 +326,7 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut plan: ResolvedRequest) 
                 pause = pause.max(led.log.write_pause(bytes.len()));
             }
             checks.add(BatchValidation {
-                part,
+                batch_index,
                 guard: order_guard(&cx, replica, &bytes),
                 bytes,
                 policy: replica.policy(),
@@ -337,27 +338,37 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut plan: ResolvedRequest) 
     let must_pause = pause >= BACKPRESSURE_DELAY_MIN;
     if checks.try_validate_on_this_thread()
         && !must_pause
-        && transaction::are_all_transactions_already_open(&plan)
-        && !schemas::needs_schema_validation(&cx, &plan)
+        && transaction::are_all_transactions_already_open(&resolved)
+        && !schemas::needs_schema_validation(&cx, &resolved)
     {
-        return append_and_respond(cx, plan, checks);
+        return append_and_respond(cx, resolved, checks);
     }
     Reply::held(async move {
         let start = clock::mono();
-        let mut checks = checks
-            .validate_rest_on_worker_threads(&cx.broker.workers)
+        let mut checks = checks.validate_rest_in_pools(&cx.broker.worker_pools).await;
+        if schemas::needs_schema_validation(&cx, &resolved) {
+            Box::pin(schemas::refuse_invalid_batches(
+                &cx,
+                &mut resolved,
+                &mut checks,
+            ))
             .await;
-        if schemas::needs_schema_validation(&cx, &plan) {
-            Box::pin(schemas::reject_invalid_batches(&cx, &mut plan, &mut checks)).await;
         }
         if must_pause {
             tokio::time::sleep(pause).await;
         }
-        transaction::verify_batches(&cx, &mut plan).await;
-        cx.broker.contact.await_catch_up_after_process_pause().await;
+        transaction::verify_batches(&cx, &mut resolved).await;
+        cx.broker.contact.await_catch_up_after_pause().await;
         // Extend the deadline by the time spent above, because the client's timeout is meant only for the wait for acknowledgements.
-        let deadline = plan.deadline.saturating_add(clock::mono().since(start));
-        append_and_respond(cx, ResolvedRequest { deadline, ..plan }, checks)
+        let deadline = resolved.deadline.saturating_add(clock::mono().since(start));
+        append_and_respond(
+            cx,
+            ResolvedRequest {
+                deadline,
+                ..resolved
+            },
+            checks,
+        )
     })
 }
 
@@ -369,36 +380,41 @@ fn order_guard(cx: &Context, replica: &Replica, batch: &[u8]) -> Option<OrderGua
 }
 
 /// Refuses all remaining batches. It runs just before the append, so that their order guards report the failure.
-fn refuse_as_read_only(cx: &Context, plan: &mut ResolvedRequest) {
-    for part in plan.parts.iter_mut().filter(|it| it.target.is_ok()) {
-        let code = read_only::write_error(cx, part.sequence_in_transaction.is_some());
-        transaction::untrack_batch_unless_retriable(cx, part, code);
-        part.target = Err(code);
+fn refuse_as_read_only(cx: &Context, resolved: &mut ResolvedRequest) {
+    for batch in resolved.batches.iter_mut().filter(|it| it.target.is_ok()) {
+        let code = read_only::write_error(cx, batch.sequence_in_transaction.is_some());
+        transaction::untrack_batch_unless_retriable(cx, batch, code);
+        batch.target = Err(code);
     }
 }
 
 /// Submits each valid batch to its partition.
-fn append_and_respond(cx: Context, mut plan: ResolvedRequest, checks: RequestValidation) -> Reply {
+fn append_and_respond(
+    cx: Context,
+    mut resolved: ResolvedRequest,
+    checks: RequestValidation,
+) -> Reply {
     if cx.broker.contact.has_outdated_metadata() {
-        plan = plan.reject_all(ErrorCode::NotLeaderOrFollower);
+        resolved = resolved.refuse_all(ErrorCode::NotLeaderOrFollower);
     }
-    let wait = PendingResults::with_memory_account(plan.parts.len(), client_memory_account(&cx));
+    let wait =
+        PendingResults::with_memory_account(resolved.batches.len(), client_memory_account(&cx));
     let image = cx.broker.metadata.load();
-    if read_only::rejection_reason_in_image(&cx, &image).is_some() {
-        refuse_as_read_only(&cx, &mut plan);
+    if read_only::refusal_reason_in_image(&cx, &image).is_some() {
+        refuse_as_read_only(&cx, &mut resolved);
     }
     let mut left = Vec::new();
-    let turn_end =
-        (plan.parts.len() > APPENDS_WITHOUT_YIELD_MAX).then(|| clock::uptime() + APPEND_TIME_SLICE);
+    let turn_end = (resolved.batches.len() > APPENDS_WITHOUT_YIELD_MAX)
+        .then(|| clock::uptime() + APPEND_TURN_DURATION);
     for batch in checks.into_batches() {
-        let part = batch.part;
+        let batch_index = batch.batch_index;
         let Some(
             asked @ PartitionBatch {
                 target: Ok(replica),
                 writer,
                 ..
             },
-        ) = plan.parts.get(part)
+        ) = resolved.batches.get(batch_index)
         else {
             continue;
         };
@@ -406,7 +422,7 @@ fn append_and_respond(cx: Context, mut plan: ResolvedRequest, checks: RequestVal
             Ok(checked) => checked,
             Err(error) => {
                 let error = RequestError::from(PrepareError::from(error));
-                wait.register_pending_result(part).tell(Err(error));
+                wait.register_pending_result(batch_index).tell(Err(error));
                 continue;
             }
         };
@@ -421,17 +437,17 @@ fn append_and_respond(cx: Context, mut plan: ResolvedRequest, checks: RequestVal
                 holding: cx.holding.clone(),
                 guard: batch.guard,
             },
-            acks: match plan.acks {
+            acks: match resolved.acks {
                 0 => Acks::None,
                 1 if !is_in_controlled_shutdown(&cx, &image) => Acks::Leader,
                 _ => Acks::All,
             },
-            deadline: plan.deadline,
-            by: wait.register_pending_result(part),
+            deadline: resolved.deadline,
+            by: wait.register_pending_result(batch_index),
         };
         transaction::track_batch_if_it_opens_transaction(&cx, asked, &wait);
         let mut submission = Submission::from(Request::Produce(produce));
-        // Defer the batch if its partition's queue is full, or if this request has used up its time slice. Once one batch is deferred,
+        // Defer the batch if its partition's queue is full, or if this request has used up its turn. Once one batch is deferred,
         // defer all later ones too, so that each partition's batches stay in order.
         let is_in = left.is_empty()
             && turn_end.is_none_or(|end| clock::uptime() < end)
@@ -443,11 +459,11 @@ fn append_and_respond(cx: Context, mut plan: ResolvedRequest, checks: RequestVal
         }
     }
     if left.is_empty() {
-        return respond_when_complete(cx, plan, wait);
+        return respond_when_complete(cx, resolved, wait);
     }
     Reply::held(async move {
-        submit_remaining_batches(left, plan.deadline).await;
-        respond_when_complete(cx, plan, wait)
+        submit_remaining_batches(left, resolved.deadline).await;
+        respond_when_complete(cx, resolved, wait)
     })
 }
 
@@ -478,7 +494,7 @@ async fn submit_remaining_batches(left: Vec<(Arc<Replica>, Submission)>, deadlin
     for (replica, mut submission) in left {
         if clock::uptime() >= turn_end {
             tokio::task::yield_now().await;
-            turn_end = clock::uptime() + APPEND_TIME_SLICE;
+            turn_end = clock::uptime() + APPEND_TURN_DURATION;
         }
         let room = std::future::poll_fn(|task| replica.poll_submit(&mut submission, task.waker()));
         let time_left = deadline.since(clock::mono());
@@ -489,39 +505,45 @@ async fn submit_remaining_batches(left: Vec<(Arc<Replica>, Submission)>, deadlin
 }
 
 /// Responds once every batch has a result, or at the deadline. The wait does not hold up the connection's later requests.
-fn respond_when_complete(cx: Context, plan: ResolvedRequest, wait: Arc<PendingResults>) -> Reply {
+fn respond_when_complete(
+    cx: Context,
+    resolved: ResolvedRequest,
+    wait: Arc<PendingResults>,
+) -> Reply {
     if wait.has_all_results() {
-        return record_outcomes_and_reply(&cx, &plan, &wait);
+        return finish_request(&cx, &resolved, &wait);
     }
     Reply::waiting(async move {
-        let replica = |part: usize| plan.parts.get(part)?.target.as_ref().ok();
-        wait.await_results_until(&cx, plan.deadline, replica).await;
-        record_outcomes_and_reply(&cx, &plan, &wait)
+        let replica = |batch_index: usize| resolved.batches.get(batch_index)?.target.as_ref().ok();
+        wait.await_results_until(&cx, resolved.deadline, replica)
+            .await;
+        finish_request(&cx, &resolved, &wait)
     })
 }
 
-fn record_outcomes_and_reply(cx: &Context, plan: &ResolvedRequest, wait: &PendingResults) -> Reply {
+/// Records the outcomes of the batches, and builds the reply.
+fn finish_request(cx: &Context, resolved: &ResolvedRequest, wait: &PendingResults) -> Reply {
     let outcomes = wait.take_results();
-    let is_error = |part: &PartitionBatch, outcome: &Option<Outcome>| {
-        part.target.is_err() || !matches!(outcome, Some(Ok(_)))
+    let is_error = |batch: &PartitionBatch, outcome: &Option<Outcome>| {
+        batch.target.is_err() || !matches!(outcome, Some(Ok(_)))
     };
-    for (part, outcome) in plan.parts.iter().zip(&outcomes) {
-        if let Ok(replica) = &part.target {
+    for (batch, outcome) in resolved.batches.iter().zip(&outcomes) {
+        if let Ok(replica) = &batch.target {
             let has_moved = matches!(
                 outcome,
                 Some(Err(
                     RequestError::Refused(Refusal::NotLeader) | RequestError::NotLeaderBeforeAppend
                 ))
             );
-            let has_failed = is_error(part, outcome) && !has_moved;
+            let has_failed = is_error(batch, outcome) && !has_moved;
             let traffic = replica.traffic();
             traffic.add(|flows| &flows.produces, 1);
             traffic.add(|flows| &flows.failed_produces, has_failed.into());
         }
     }
-    if plan.acks == 0 {
-        let has_failed = plan
-            .parts
+    if resolved.acks == 0 {
+        let has_failed = resolved
+            .batches
             .iter()
             .zip(&outcomes)
             .any(|(p, o)| is_error(p, o));
@@ -532,10 +554,10 @@ fn record_outcomes_and_reply(cx: &Context, plan: &ResolvedRequest, wait: &Pendin
         };
     }
     let image = cx.broker.metadata.load();
-    let mut responses: Vec<_> = plan.topics.iter().map(empty_topic_response).collect();
+    let mut responses: Vec<_> = resolved.topics.iter().map(empty_topic_response).collect();
     let mut leaders = BTreeMap::new();
-    for (index, (part, outcome)) in plan.parts.iter().zip(outcomes).enumerate() {
-        let mut response = match (&part.target, outcome) {
+    for (index, (batch, outcome)) in resolved.batches.iter().zip(outcomes).enumerate() {
+        let mut response = match (&batch.target, outcome) {
             (
                 Err(
                     code @ (ErrorCode::PolicyViolation
@@ -545,31 +567,30 @@ fn record_outcomes_and_reply(cx: &Context, plan: &ResolvedRequest, wait: &Pendin
                 _,
             ) if image.read_only().is_some() => PartitionProduceResponse {
                 error_message: image.read_only().map(|it| it.to_string().into()),
-                ..partition_error_response(part.partition, *code)
+                ..partition_error_response(batch.partition, *code)
             },
-            (Err(code), _) => plan
+            (Err(code), _) => resolved
                 .schema_refusals
                 .get(&index)
                 .cloned()
-                .unwrap_or_else(|| partition_error_response(part.partition, *code)),
+                .unwrap_or_else(|| partition_error_response(batch.partition, *code)),
             (Ok(replica), outcome) => match outcome_or_timeout(outcome) {
                 Ok(done) => {
                     let (key, remote) = (replica.key(), image.remote());
                     let start = remote.visible_start(key.topic, key.partition, done.log_start);
-                    success_response(part.partition, &done, start.get())
+                    success_response(batch.partition, &done, start.get())
                 }
                 Err(error @ RequestError::NotLeaderBeforeAppend) => {
-                    partition_error_response(part.partition, error.code())
+                    partition_error_response(batch.partition, error.code())
                 }
-                Err(error) => batch_error_response(part.partition, &error),
+                Err(error) => batch_error_response(batch.partition, &error),
             },
         };
-        transaction::untrack_batch_unless_retriable(cx, part, response.error_code);
+        transaction::untrack_batch_unless_retriable(cx, batch, response.error_code);
         if response.error_code == ErrorCode::NotLeaderOrFollower {
-            response.current_leader =
-                find_leader_and_add_endpoint(cx, &image, plan, part, &mut leaders);
+            response.current_leader = hint_at_leader(cx, &image, resolved, batch, &mut leaders);
         }
-        if let Some(topic) = responses.get_mut(part.topic) {
+        if let Some(topic) = responses.get_mut(batch.topic) {
             topic.partition_responses.push(response);
         }
     }
@@ -638,18 +659,18 @@ fn to_record_error(record: &RejectedRecord) -> BatchIndexAndErrorMessage<'static
 }
 
 /// Returns the partition's current leader as a hint for the client, and adds that leader's endpoint, if known, to `leaders`.
-fn find_leader_and_add_endpoint(
+fn hint_at_leader(
     cx: &Context,
     image: &MetadataImage,
-    plan: &ResolvedRequest,
-    part: &PartitionBatch,
+    resolved: &ResolvedRequest,
+    batch: &PartitionBatch,
     leaders: &mut BTreeMap<i32, NodeEndpoint<'static>>,
 ) -> LeaderIdAndEpoch {
-    let topic = plan
+    let topic = resolved
         .topics
-        .get(part.topic)
+        .get(batch.topic)
         .map(|topic| ottla_metadata::TopicId::new(topic.id));
-    let hint = topic.and_then(|topic| partitions::leader_hint(image, topic, part.partition));
+    let hint = topic.and_then(|topic| partitions::leader_hint(image, topic, batch.partition));
     let Some((leader, leader_epoch)) = hint else {
         return LeaderIdAndEpoch::default();
     };

@@ -55,7 +55,7 @@ pub(super) async fn change_quorum(
         Ok(order) => order,
         Err(message) => return refused(ErrorCode::InvalidRequest, message),
     };
-    let result = match cx.unanswered {
+    let result = match cx.forward_error {
         Some(ControllerError::OutcomeUnknown) => Err(OrderError::OutcomeUnknown),
         Some(_) => Err(OrderError::NotLeader),
         None if !image.supports(Feature::Nodes) => Err(OrderError::Unsupported),

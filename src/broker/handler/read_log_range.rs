@@ -1,4 +1,4 @@
-//! `ReadLogRange`: returns batches to another replica that has lost its own copy to disk damage. The read runs on a worker thread.
+//! `ReadLogRange`: returns batches to another replica that has lost its own copy to disk damage. The read runs in a thread pool.
 
 use ottla_replica::repair::Need;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -8,7 +8,7 @@ use ottla_wire::messages::read_log_range::{ReadLogRangeRequest, ReadLogRangeResp
 use super::named_logs::{find_replica, unavailable_error_code};
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
-use crate::repair::lending::{self, RANGE_RESPONSE_BYTES_MAX};
+use crate::repair::donor::{self, RANGE_RESPONSE_BYTES_MAX};
 
 pub(crate) async fn handle(
     cx: &Context,
@@ -42,13 +42,14 @@ async fn read_range(
         .max_bytes
         .clamp(1, RANGE_RESPONSE_BYTES_MAX)
         .unsigned_abs();
-    let lender = replica.clone();
+    let donor_replica = replica.clone();
     // The read may block on the disk, so it belongs in the pool for long jobs. A job is first tried in the pool for short jobs, with a
     // limited `work_max`. Return `None` there, so that it is run again in the pool for long jobs, where `work_max` is `usize::MAX`.
-    let read =
-        move |work_max| (work_max == usize::MAX).then(|| lender.lend(&need, bytes_max.into()));
-    let lent = cx.broker.workers.run_with_growing_budget(read).await;
-    lent.map(lending::build_response)
+    let read = move |work_max| {
+        (work_max == usize::MAX).then(|| donor_replica.lend(&need, bytes_max.into()))
+    };
+    let lent = cx.broker.worker_pools.run_with_growing_budget(read).await;
+    lent.map(donor::build_response)
         .ok_or_else(|| unavailable_error_code(&replica))
 }
 

@@ -51,10 +51,10 @@ async fn read_producer_snapshot(
         .producers()
         .await
         .ok_or(ErrorCode::OffsetNotAvailable)?;
-    // Encode on a worker thread, because encoding sorts all producers, and there may be millions.
+    // Encode in a thread pool, because encoding sorts all producers, and there may be millions.
     let encode = move |_| {
         let all = std::mem::take(&mut producers);
         Some(ProducerStates::encode_below(all, below, PRODUCERS_MAX))
     };
-    Ok(cx.broker.workers.run_with_growing_budget(encode).await)
+    Ok(cx.broker.worker_pools.run_with_growing_budget(encode).await)
 }

@@ -1,4 +1,4 @@
-//! Rejects a `SaslHandshake` request that arrives on a listener without SASL, or after the client has logged in. Handshakes that start a
+//! Refuses a `SaslHandshake` request that arrives on a listener without SASL, or after the client has logged in. Handshakes that start a
 //! login are handled by the `net` crate instead.
 
 use ottla_wire::error_code::ErrorCode;

@@ -32,7 +32,7 @@ pub(super) fn group_error_to_refusal(id: &str, error: &GroupError) -> Refusal {
     }
 }
 
-/// Runs the checks of [`share::check_group_access`] for a request to the share group `id`, and also rejects an empty group id.
+/// Runs the checks of [`share::check_group_access`] for a request to the share group `id`, and also refuses an empty group id.
 pub(super) fn check_group_id_and_access(
     cx: &Context,
     operation: Operation,
@@ -56,12 +56,13 @@ impl LeaderEndpoints {
     /// - Without an error, returns `(0, 0)`, as Kafka does.
     /// - For `NOT_LEADER_OR_FOLLOWER`, returns the leader and records its endpoint, if the leader is another broker with a known endpoint.
     /// - Otherwise returns `(-1, -1)`. Given `(0, 0)` with an error, the franz-go client would think that broker 0 is the new leader.
-    pub(super) fn find_leader_and_add_endpoint(
+    pub(super) fn hint_at_leader(
         &mut self,
         cx: &Context,
-        (topic, index): TopicIdPartition,
+        key: TopicIdPartition,
         codes: &[ErrorCode],
     ) -> (i32, i32) {
+        let (topic, index) = key;
         if !codes.iter().any(|code| code.is_error()) {
             return (0, 0);
         }

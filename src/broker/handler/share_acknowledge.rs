@@ -63,8 +63,7 @@ async fn acknowledge_records(
     for (key @ (topic_id, partition_index), outcome) in
         applied.save_and_wait(share::state_save_deadline()).await
     {
-        let (leader_id, leader_epoch) =
-            leaders.find_leader_and_add_endpoint(cx, key, &[outcome.code]);
+        let (leader_id, leader_epoch) = leaders.hint_at_leader(cx, key, &[outcome.code]);
         let current_leader = LeaderIdAndEpoch {
             leader_id,
             leader_epoch,

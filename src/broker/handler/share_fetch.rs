@@ -53,15 +53,15 @@ pub(crate) fn start(cx: Context, body: &Body) -> Reply {
         max_bytes,
         max_wait: Duration::from_millis(number(request.max_wait_ms)),
     };
-    match update_session_and_acknowledge(&cx, &request) {
-        Ok(begun) => Reply::waiting(acquire_records_and_respond(cx, begun, limits)),
+    match apply_to_session(&cx, &request) {
+        Ok(started) => Reply::waiting(deliver_records(cx, started, limits)),
         Err(refusal) => Reply::waiting(respond_with_error(cx, refusal, limits.max_wait)),
     }
 }
 
 /// Updates the share session and applies the acknowledgements.
 /// The function is not async, so that the requests of one connection take effect in the order of their arrival.
-fn update_session_and_acknowledge(
+fn apply_to_session(
     cx: &Context,
     request: &ShareFetchRequest<'_>,
 ) -> Result<StartedFetch, Refusal> {
@@ -156,19 +156,16 @@ async fn respond_with_error(cx: Context, refusal: Refusal, max_wait: Duration) -
     cx.respond(|writer| response.encode(writer, cx.version))
 }
 
-async fn acquire_records_and_respond(
-    cx: Context,
-    begun: StartedFetch,
-    limits: FetchLimits,
-) -> Reply {
+/// Acquires records for the member, and responds.
+async fn deliver_records(cx: Context, started: StartedFetch, limits: FetchLimits) -> Reply {
     let StartedFetch {
         session,
         added,
         applied,
-    } = begun;
-    let mut gathering = RecordGatherer::new(&cx, &session, limits);
+    } = started;
+    let mut gatherer = RecordGatherer::new(&cx, &session, limits);
     if limits.appetite.records > 0 && !cx.throttle_if_over_fetch_quota() {
-        gathering.wait_and_reserve_records().await;
+        gatherer.wait_and_reserve_records().await;
     }
     let deadline = share::state_save_deadline();
     let mut partitions: BTreeMap<_, _> = added
@@ -181,7 +178,7 @@ async fn acquire_records_and_respond(
             (outcome.code, outcome.message);
     }
     let mut files = Vec::new();
-    for (key, delivery) in gathering.acquire_reserved_records(deadline).await {
+    for (key, delivery) in gatherer.acquire_reserved_records(deadline).await {
         let data = partitions.entry(key).or_default();
         match delivery {
             Ok((slice, lent)) => {
@@ -205,11 +202,8 @@ async fn acquire_records_and_respond(
         LeaderEndpoints::default(),
     );
     for (key @ (topic_id, index), mut data) in partitions {
-        let (leader_id, leader_epoch) = leaders.find_leader_and_add_endpoint(
-            &cx,
-            key,
-            &[data.error_code, data.acknowledge_error_code],
-        );
+        let (leader_id, leader_epoch) =
+            leaders.hint_at_leader(&cx, key, &[data.error_code, data.acknowledge_error_code]);
         data.partition_index = index;
         data.current_leader = LeaderIdAndEpoch {
             leader_id,

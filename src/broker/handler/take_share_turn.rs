@@ -5,7 +5,7 @@ use ottla_wire::messages::take_share_turn::{TakeShareTurnRequest, TakeShareTurnR
 
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
-use crate::share::bidding;
+use crate::share::permission_requests;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle(
@@ -13,7 +13,7 @@ pub(crate) async fn handle(
     request: TakeShareTurnRequest<'_>,
 ) -> TakeShareTurnResponse {
     let answer = if authorize(cx, Operation::ClusterAction, Resource::Cluster) {
-        bidding::answer_take_share_turn(&cx.broker, &request)
+        permission_requests::answer_take_share_turn(&cx.broker, &request)
     } else {
         Err(ErrorCode::ClusterAuthorizationFailed)
     };

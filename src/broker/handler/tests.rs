@@ -182,7 +182,7 @@ impl TestNode {
             version,
             correlation_id: 7,
             client_id: None,
-            unanswered: None,
+            forward_error: None,
             holding: None,
         }
     }
@@ -305,7 +305,7 @@ fn producer_ids_are_unique_across_blocks() {
 }
 
 /// KAFKA-18659 and KAFKA-19444: clients infer a broker's capabilities from the minimum API versions that the broker advertises.
-/// The advertised minimums must therefore equal Kafka's, even for versions that this broker rejects.
+/// The advertised minimums must therefore equal Kafka's, even for versions that this broker refuses.
 #[test]
 fn advertised_minimum_api_versions_match_kafka() {
     use ottla_wire::messages::api_versions::ApiVersionsRequest;

@@ -78,10 +78,15 @@ fn check_and_collect_offsets<'r>(
             find_allowed_topic(cx, &image, Operation::Read, named).map_err(|it| it.error_code())
         });
         let partitions = topic.partitions.iter().map(|it| {
-            let position = (it.committed_offset, it.committed_leader_epoch);
             let metadata = it.committed_metadata.as_deref();
             let new = found.and_then(|found| {
-                offset_commit::build_offset_to_commit(found, it.partition_index, position, metadata)
+                offset_commit::build_offset_to_commit(
+                    found,
+                    it.partition_index,
+                    it.committed_offset,
+                    it.committed_leader_epoch,
+                    metadata,
+                )
             });
             TxnOffsetCommitResponsePartition {
                 partition_index: it.partition_index,
@@ -135,16 +140,16 @@ async fn commit_offsets(
             context: verify_transaction(cx, &request.group_id, &claim).await?,
         }),
     };
-    if read_only::rejection_reason(cx).is_some() {
+    if read_only::refusal_reason(cx).is_some() {
         return Err(read_only::write_error(cx, true));
     }
     let results = group::ask_coordinator(cx, &request.group_id, commit).await;
-    let results = results.map_err(|error| error_code_for_rejected_commit(&error))?;
+    let results = results.map_err(|error| refused_commit_error_code(&error))?;
     Ok(results.iter().map(group::error_code_of).collect())
 }
 
-/// The error code for a commit that the coordinator has rejected as a whole.
-fn error_code_for_rejected_commit(error: &GroupError) -> ErrorCode {
+/// The error code for a commit that the coordinator has refused as a whole.
+fn refused_commit_error_code(error: &GroupError) -> ErrorCode {
     match error {
         // Report an exceeded memory limit as an authorization failure, because the Java producer can still abort its transaction after that
         // error. It treats any error code that it does not expect as fatal.
@@ -222,7 +227,7 @@ mod tests {
 
     #[test]
     fn an_oversized_commit_gets_the_same_code_as_outside_a_transaction() {
-        let code = error_code_for_rejected_commit(&GroupError::TooLarge);
+        let code = refused_commit_error_code(&GroupError::TooLarge);
         assert_eq!(code, ErrorCode::InvalidCommitOffsetSize);
     }
 }

@@ -235,7 +235,7 @@ impl Driver {
             let own = self.broker.metadata.load().version();
             self.broker
                 .contact
-                .record_own_and_controller_versions(clock::mono(), own, controllers);
+                .record_heartbeat_versions(clock::mono(), own, controllers);
         }
     }
 
@@ -344,7 +344,7 @@ impl Driver {
         let full = dirs.clone().filter(|dir| dir.is_disk_full());
         let full = self
             .full_disks
-            .update_and_list_recently_full(clock::mono(), full.map(|dir| dir.id()));
+            .refresh_recently_full(clock::mono(), full.map(|dir| dir.id()));
         let offline = dirs.filter(|dir| dir.failure().is_some());
         let applied = *self.broker.applied.borrow();
         // Report cordoned directories only once metadata have been applied. Until then, a dynamic `cordoned.log.dirs` is unknown.
@@ -380,7 +380,7 @@ async fn register(channel: ControllerChannel, registration: Registration) -> Dri
     ) {
         (ErrorCode::None, Some(epoch)) => DriverInput::Event(Event::Registered(epoch)),
         (ErrorCode::BrokerIdNotRegistered, _) => DriverInput::End(End::Decommissioned),
-        // These errors are fatal, because a retry would be rejected for the same reason.
+        // These errors are fatal, because a retry would be refused for the same reason.
         (
             code @ (ErrorCode::InconsistentClusterId
             | ErrorCode::InvalidRegistration

@@ -17,7 +17,7 @@ pub(super) struct FullDisks(BTreeMap<DirectoryId, Option<MonoMillis>>);
 
 impl FullDisks {
     /// Records that the directories in `full` are full now. Returns these directories and the directories that were full until recently.
-    pub(super) fn update_and_list_recently_full(
+    pub(super) fn refresh_recently_full(
         &mut self,
         now: MonoMillis,
         full: impl IntoIterator<Item = DirectoryId>,
@@ -47,10 +47,8 @@ mod tests {
             (12_999, false, true),
             (13_000, false, false),
         ] {
-            let reported = disks.update_and_list_recently_full(
-                MonoMillis::from_millis(millis),
-                is_full.then_some(id),
-            );
+            let reported =
+                disks.refresh_recently_full(MonoMillis::from_millis(millis), is_full.then_some(id));
             assert_eq!(reported.contains(&id), is_reported, "at {millis}");
         }
     }

@@ -23,12 +23,12 @@ const REPORTED_PARTITIONS_PER_CAUSE_MAX: usize = 10;
 /// Partitions are reported separately, so that each gets its own suggested fix and can be hidden from users without access to its topic.
 pub(super) fn blocked_cleanup_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let mut found: BTreeMap<BlockedCleanupCause, Vec<(String, BlockedCleanup)>> = BTreeMap::new();
-    for (facts, holdup) in logs_with_blocked_cleanup(broker, image) {
-        if let Some(stoppage) = facts.describe_if_blocked_too_long(&holdup) {
+    for (context, holdup) in logs_with_blocked_cleanup(broker, image) {
+        if let Some(blocked) = context.describe_if_blocked_too_long(&holdup) {
             found
-                .entry(stoppage.cause)
+                .entry(blocked.cause)
                 .or_default()
-                .push((facts.partition_name(), stoppage));
+                .push((context.partition_name(), blocked));
         }
     }
     let mut problems = Vec::from_iter(disabled_cleaner_problem(broker));
@@ -80,7 +80,7 @@ impl Broker {
     pub fn oldest_transaction_age(&self) -> Duration {
         let image = self.metadata.image();
         let ages = logs_with_blocked_cleanup(self, &image)
-            .filter_map(|(facts, holdup)| facts.transaction_age(&holdup));
+            .filter_map(|(context, holdup)| context.transaction_age(&holdup));
         ages.max().unwrap_or(Duration::ZERO)
     }
 }

@@ -63,10 +63,7 @@ pub(super) fn log_recovery_problem(broker: &Broker) -> Option<Problem> {
     (count > 0).then(|| Problem::new(Code::LogsRecovering, message))
 }
 
-pub(super) fn possible_data_loss_problem(
-    broker: &Broker,
-    image: &MetadataImage,
-) -> Option<Problem> {
+pub(super) fn logs_in_doubt_problem(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
     let losses = broker.replicas.possible_losses(image);
     if losses.is_empty() {
         return None;

@@ -17,7 +17,7 @@ use super::{Origin, RestRequest, route};
 use crate::context::Context;
 
 /// How long a cached schema id is trusted. Its next use after that checks it against the registry again. The id stays valid unless the
-/// registry rejects it, so producers that use cached ids keep working while the registry is unavailable.
+/// registry refuses it, so producers that use cached ids keep working while the registry is unavailable.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a produce request waits for the schema registry to confirm that a cached schema id is still valid.
 /// After this timeout, the id is accepted.
@@ -30,13 +30,14 @@ const CACHED_IDS_MAX: usize = 100_000;
 pub(super) struct ValidIdCache(Mutex<HashMap<String, MonoMillis>>);
 
 fn lock_valid_ids(cx: &Context) -> MutexGuard<'_, HashMap<String, MonoMillis>> {
-    cx.broker.schemas.admitted.0.lock()
+    cx.broker.schemas.valid_ids.0.lock()
 }
 
 /// Checks that the schema `id` is valid for `topic`. `part` says where the record uses the id, and is either "key" or "value".
 pub(crate) async fn check_schema_id(
     cx: &Context,
-    (topic, part): (&str, &str),
+    topic: &str,
+    part: &str,
     strategy: Strategy,
     id: SchemaId,
 ) -> Result<(), (ErrorCode, String)> {
@@ -60,7 +61,7 @@ pub(crate) async fn check_schema_id(
         }
         None => false,
     };
-    let asking = Box::pin(validate_id_and_update_cache(
+    let asking = Box::pin(validate_with_registry(
         Context::for_internal_request(cx.broker.clone(), cx.core.clone(), cx.api),
         target,
     ));
@@ -73,10 +74,8 @@ pub(crate) async fn check_schema_id(
     }
 }
 
-async fn validate_id_and_update_cache(
-    node: Context,
-    target: String,
-) -> Result<(), (ErrorCode, String)> {
+/// Asks the registry whether an id is valid, and updates the cache with the answer.
+async fn validate_with_registry(node: Context, target: String) -> Result<(), (ErrorCode, String)> {
     let request = RestRequest {
         method: "GET".to_owned(),
         target,
@@ -89,12 +88,12 @@ async fn validate_id_and_update_cache(
         }
         Err(refusal) => Reply::from(refusal),
     };
-    let mut admitted = lock_valid_ids(&node);
+    let mut valid_ids = lock_valid_ids(&node);
     if reply.is_success() {
-        if admitted.len() >= CACHED_IDS_MAX {
-            admitted.clear();
+        if valid_ids.len() >= CACHED_IDS_MAX {
+            valid_ids.clear();
         }
-        admitted.insert(request.target, clock::mono());
+        valid_ids.insert(request.target, clock::mono());
         return Ok(());
     }
     let (code, message) = reply.error().unwrap_or_default();
@@ -102,6 +101,6 @@ async fn validate_id_and_update_cache(
         // The registry is unavailable or disabled. Report `NOT_ENOUGH_REPLICAS`, because producers retry after that error.
         return Err((ErrorCode::NotEnoughReplicas, message));
     }
-    admitted.remove(&request.target);
+    valid_ids.remove(&request.target);
     Err((ErrorCode::InvalidRecord, message))
 }

@@ -1,7 +1,7 @@
 //! Thread pools that parse and compare schemas, so that this work does not block the schema registry's own thread.
 //!
 //! Two measures limit how much a slow request delays the others: small and large schemas have separate pools, and the requests in one
-//! pool take turns in time slices.
+//! pool take turns.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use ottla_registry::{Code, Refusal, Work};
 use ottla_telemetry::clock;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
-use crate::workers::ThreadPool;
+use crate::thread_pool::ThreadPool;
 
 /// The threads for small schemas parse or compare at most this many bytes of schema text in one step, which takes tens of milliseconds.
 /// Larger steps go to the threads for large schemas.
@@ -27,7 +27,7 @@ const SMALL_SCHEMA_CALLS_MAX: usize = 1024;
 /// and opens at most `ALONE_MAX` of these connections to the registry. This limit leaves half of them for other calls.
 const LARGE_SCHEMA_CALLS_MAX: usize = ALONE_MAX / 2;
 /// Once a registry call has run this long on a parser thread, it finishes its current `Work::step` and goes to the back of the queue.
-const TIME_SLICE: Duration = Duration::from_millis(10);
+const TURN_DURATION: Duration = Duration::from_millis(10);
 
 /// The thread pools for parsing small and large schemas. Threads start on demand, and exit after being idle for a while.
 #[derive(Debug)]
@@ -39,13 +39,13 @@ pub(super) struct ParserPools {
 
 #[derive(Debug)]
 struct ParserPool {
-    line: ThreadPool,
-    places: Semaphore,
+    threads: ThreadPool,
+    slots: Semaphore,
     step_bytes_max: usize,
 }
 
-/// Why a call's time slice on a parser thread has ended.
-enum SliceOutcome {
+/// Why a call's turn on a parser thread has ended.
+enum TurnOutcome {
     Done,
     TimeUp(Work),
     TooLarge(Work),
@@ -57,17 +57,17 @@ impl Default for ParserPools {
         Self {
             cached_bytes_max: memory / MEMORY_PER_CACHED_BYTE,
             small: ParserPool {
-                line: ThreadPool::new("small-schemas", THREADS_PER_POOL, 0),
-                places: Semaphore::new(SMALL_SCHEMA_CALLS_MAX),
+                threads: ThreadPool::new("small-schemas", THREADS_PER_POOL, 0),
+                slots: Semaphore::new(SMALL_SCHEMA_CALLS_MAX),
                 step_bytes_max: SMALL_SCHEMA_BYTES_MAX,
             },
             large: ParserPool {
-                line: ThreadPool::new(
+                threads: ThreadPool::new(
                     "large-schemas",
                     (memory / MEMORY_PER_LARGE_SCHEMA_THREAD).clamp(1, THREADS_PER_POOL),
                     LARGE_SCHEMA_THREAD_NICENESS,
                 ),
-                places: Semaphore::new(LARGE_SCHEMA_CALLS_MAX),
+                slots: Semaphore::new(LARGE_SCHEMA_CALLS_MAX),
                 step_bytes_max: usize::MAX,
             },
         }
@@ -81,8 +81,8 @@ impl ParserPools {
     /// Too many calls are waiting for a pool.
     pub(super) async fn run_to_completion(&self, work: Work) -> Result<(), Refusal> {
         work.limit_cache(self.cached_bytes_max);
-        if let Some(rest) = self.small.run_in_time_slices(work).await? {
-            self.large.run_in_time_slices(rest).await?;
+        if let Some(rest) = self.small.run_in_turns(work).await? {
+            self.large.run_in_turns(rest).await?;
         }
         Ok(())
     }
@@ -91,31 +91,31 @@ impl ParserPools {
 impl ParserPool {
     /// Runs `work` on this pool's threads, and returns `None` when it is done. If a step of the work has more input than this pool accepts
     /// (`step_bytes_max`), stops before that step and returns the remaining work.
-    async fn run_in_time_slices(&self, mut work: Work) -> Result<Option<Work>, Refusal> {
-        let _place = self.reserve_slot()?;
+    async fn run_in_turns(&self, mut work: Work) -> Result<Option<Work>, Refusal> {
+        let _slot = self.reserve_slot()?;
         loop {
-            match self.run_time_slice_on_pool(work).await {
-                SliceOutcome::Done => return Ok(None),
-                SliceOutcome::TimeUp(rest) => work = rest,
-                SliceOutcome::TooLarge(rest) => return Ok(Some(rest)),
+            match self.run_turn_on_pool(work).await {
+                TurnOutcome::Done => return Ok(None),
+                TurnOutcome::TimeUp(rest) => work = rest,
+                TurnOutcome::TooLarge(rest) => return Ok(Some(rest)),
             }
         }
     }
 
     fn reserve_slot(&self) -> Result<SemaphorePermit<'_>, Refusal> {
-        self.places.try_acquire().map_err(|_| {
+        self.slots.try_acquire().map_err(|_| {
             Code::Unavailable.because(
                 "Too many calls are waiting for the registry to parse or compare their schemas: try again.",
             )
         })
     }
 
-    async fn run_time_slice_on_pool(&self, work: Work) -> SliceOutcome {
+    async fn run_turn_on_pool(&self, work: Work) -> TurnOutcome {
         let (answer, answered) = oneshot::channel();
         let step_bytes_max = self.step_bytes_max;
-        self.line.push(Box::new(move || {
+        self.threads.push(Box::new(move || {
             if !answer.is_closed() {
-                let _ = answer.send(run_time_slice(work, step_bytes_max));
+                let _ = answer.send(run_turn(work, step_bytes_max));
             }
         }));
         match answered.await {
@@ -125,18 +125,18 @@ impl ParserPool {
     }
 }
 
-fn run_time_slice(mut work: Work, step_bytes_max: usize) -> SliceOutcome {
-    let until = clock::uptime() + TIME_SLICE;
+fn run_turn(mut work: Work, step_bytes_max: usize) -> TurnOutcome {
+    let until = clock::uptime() + TURN_DURATION;
     while let Some(bytes) = work.next_bytes() {
         if bytes > step_bytes_max {
-            return SliceOutcome::TooLarge(work);
+            return TurnOutcome::TooLarge(work);
         }
         work.step();
         if clock::uptime() >= until {
-            return SliceOutcome::TimeUp(work);
+            return TurnOutcome::TimeUp(work);
         }
     }
-    SliceOutcome::Done
+    TurnOutcome::Done
 }
 
 #[cfg(test)]
@@ -168,7 +168,7 @@ mod tests {
         for _ in 0..THREADS_PER_POOL {
             let (release, released) = sync_channel::<()>(0);
             releases.push(release);
-            parsers.large.line.push(Box::new(move || {
+            parsers.large.threads.push(Box::new(move || {
                 let _ = released.recv();
             }));
         }
@@ -178,7 +178,7 @@ mod tests {
         let mut last =
             pin!(parsers.run_to_completion(work_to_parse_schema_of_size(SMALL_SCHEMA_BYTES_MAX)));
         let is_full = async {
-            while parsers.large.places.available_permits() > 0 {
+            while parsers.large.slots.available_permits() > 0 {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };

@@ -85,7 +85,7 @@ async fn call_leader_once(
             Some(reply) => Ok(reply),
             None => Err(match image.read_only() {
                 Some(reason) => Code::NotPermitted.because(reason.to_string()),
-                None => create_topic_and_return_retriable_error(cx).await,
+                None => request_topic_creation(cx).await,
             }),
         };
     };
@@ -206,12 +206,12 @@ async fn ask_local_registry(
         .machine
         .locate(&broker.metadata.load(), "")
         .ok_or_else(|| unavailable_error(LEADER_CHANGE_REASON))?;
-    broker.contact.await_catch_up_after_process_pause().await;
+    broker.contact.await_catch_up_after_pause().await;
     if !call.is_timeless() {
         check_metadata_is_current(broker)?;
     }
     // A broker without a controller or current metadata may have lost the leadership of `_schemas`, and may lack the newest schemas.
-    // Such a broker answers "unavailable" below, in place of a rejection such as "schema not found".
+    // Such a broker answers "unavailable" below, in place of a refusal such as "schema not found".
     let currency = check_in_sync_with_controller(broker);
     schemas.ensure_thread_started()?;
     let reply = schemas
@@ -272,7 +272,7 @@ fn build_registry_request(broker: &Broker, origin: &Origin, call: &Arc<Call>) ->
     }
 }
 
-/// Returns an error message if the registry must reject changes because a mirror is configured to copy `_schemas` into this cluster.
+/// Returns an error message if the registry must refuse changes because a mirror is configured to copy `_schemas` into this cluster.
 /// A mirror that has been promoted (made writable) is ignored.
 ///
 /// Invariant G2: such a cluster must not create its own `_schemas`, because the mirror may later have to copy that topic from the source.
@@ -290,7 +290,7 @@ fn mirror_read_only_reason(broker: &Broker, image: &MetadataImage) -> Option<Str
 
 /// Asks the controller to create `_schemas`. Returns an "unavailable" error even on success, so that the registry call is retried.
 /// The client sees that error only if the topic does not appear before the retries end.
-async fn create_topic_and_return_retriable_error(cx: &Context) -> Refusal {
+async fn request_topic_creation(cx: &Context) -> Refusal {
     let settings = TOPIC_SETTINGS.into_iter().chain([
         ("max.message.bytes", BATCH_BYTES_MAX),
         ("compression.type", "producer"),

@@ -1,6 +1,6 @@
 //! Decides which chunks (objects of tiered storage) the local disk cache downloads, keeps and evicts. Pure: it uses no I/O and no clock.
 //!
-//! A reader that needs a chunk adds a request to `wishes`. The tiering thread collects the requests, reserves room with `begin`,
+//! A reader that needs a chunk adds a request to `chunk_requests`. The tiering thread collects the requests, reserves room with `begin`,
 //! downloads the chunk, and calls `finish`, which wakes the waiting readers.
 //!
 //! - The total size of the chunks, including running downloads, stays within the capacity, unless a single chunk exceeds the capacity.
@@ -99,15 +99,15 @@ pub enum Need {
 pub struct Cache {
     entries: BTreeMap<Place, CachedChunk>,
     /// The pending download requests. Each holds a position that a reader wants, and the number of chunks to read ahead from there.
-    wishes: BTreeMap<Place, usize>,
+    chunk_requests: BTreeMap<Place, usize>,
     /// Remembers chunks that were evicted before they had been read to the end. Their files are gone. The cache does not read such a chunk
     /// ahead again, and uses these entries to adapt its eviction delay to slow readers.
     evicted: BTreeMap<Place, CachedChunk>,
     /// How long chunks are protected from eviction to allow for slow readers, and when that duration was last set.
-    patience: Option<(Duration, MonoMillis)>,
+    eviction_delay: Option<(Duration, MonoMillis)>,
     /// The last time that the cache had no room for a chunk that a reader was waiting for. Read-ahead pauses briefly after this time.
     crowded_at: Option<MonoMillis>,
-    arrivals: u64,
+    wakeup_count: u64,
     waiting: Vec<Waker>,
 }
 
@@ -141,9 +141,10 @@ impl Cache {
     pub(super) fn get_or_request(
         &mut self,
         now: MonoMillis,
-        place @ (key, lineage, offset): Place,
+        place: Place,
         reads_on: bool,
     ) -> Option<Arc<LogView>> {
+        let (key, lineage, offset) = place;
         let before = self
             .entries
             .get_mut(&place)
@@ -183,15 +184,16 @@ impl Cache {
         } else if reads_on {
             self.adapt_eviction_delay(now, place);
         }
-        if is_news && self.wishes.len() < CHUNK_REQUESTS_MAX {
-            self.wishes.insert(place, ahead);
+        if is_news && self.chunk_requests.len() < CHUNK_REQUESTS_MAX {
+            self.chunk_requests.insert(place, ahead);
         }
         view
     }
 
     /// Called on a cache miss. If the missing chunk was evicted between two fetches of a slow reader, raises the time for which chunks are
     /// protected from eviction. That time rises to twice the interval between the two fetches, but not above `EVICTION_DELAY_MAX`.
-    fn adapt_eviction_delay(&mut self, now: MonoMillis, place @ (key, lineage, offset): Place) {
+    fn adapt_eviction_delay(&mut self, now: MonoMillis, place: Place) {
+        let (key, lineage, offset) = place;
         let mut later = self
             .evicted
             .range_mut((Excluded(place), Included((key, lineage, Offset::MAX))));
@@ -199,12 +201,12 @@ impl Cache {
             && entry.unfinished_at.take_if(|last| *last < offset).is_some()
         {
             let needed = (2 * now.since(entry.used_at)).min(EVICTION_DELAY_MAX);
-            self.patience = Some((needed.max(self.adaptive_eviction_delay()), now));
+            self.eviction_delay = Some((needed.max(self.adaptive_eviction_delay()), now));
         }
     }
 
     fn adaptive_eviction_delay(&self) -> Duration {
-        self.patience.map_or(Duration::ZERO, |(time, _)| time)
+        self.eviction_delay.map_or(Duration::ZERO, |(time, _)| time)
     }
 
     fn evict(&mut self, place: Place) -> Option<Stored> {
@@ -217,11 +219,11 @@ impl Cache {
     }
 
     pub(super) fn has_chunk_requests(&self) -> bool {
-        !self.wishes.is_empty()
+        !self.chunk_requests.is_empty()
     }
 
     pub fn take_wishes(&mut self) -> BTreeMap<Place, usize> {
-        std::mem::take(&mut self.wishes)
+        std::mem::take(&mut self.chunk_requests)
     }
 
     /// Decides whether the caller must download the chunk at `place`, or verify its cached copy. For a download, room is reserved in the
@@ -314,7 +316,7 @@ impl Cache {
 
     /// Wakes all waiting readers, so that they check the cache again.
     pub fn wake(&mut self) {
-        self.arrivals += 1;
+        self.wakeup_count += 1;
         self.waiting.drain(..).for_each(Waker::wake);
     }
 
@@ -323,7 +325,7 @@ impl Cache {
         self.evicted
             .retain(|_, it| now.since(it.used_at) < CHUNK_IDLE_TIMEOUT);
         let crowded_at = self.crowded_at;
-        self.patience
+        self.eviction_delay
             .take_if(|(_, at)| now.since(crowded_at.unwrap_or(*at).max(*at)) >= CHUNK_IDLE_TIMEOUT);
         let idle = self.entries.extract_if(.., |_, it| {
             !it.is_busy && now.since(it.used_at) >= CHUNK_IDLE_TIMEOUT
@@ -336,11 +338,11 @@ impl Cache {
     }
 
     pub(super) const fn wakeup_count(&self) -> u64 {
-        self.arrivals
+        self.wakeup_count
     }
 
     pub(super) fn poll_wakeup(&mut self, seen: u64, waker: &Waker) -> Poll<()> {
-        if seen != self.arrivals {
+        if seen != self.wakeup_count {
             return Poll::Ready(());
         }
         if !self.waiting.iter().any(|it| it.will_wake(waker)) {

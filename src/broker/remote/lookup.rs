@@ -8,7 +8,7 @@ use ottla_storage::{LogView, Offset, ReadError, TimestampHit};
 use ottla_wire::error_code::ErrorCode;
 
 use super::Call;
-use crate::workers::FIRST_ATTEMPT_BUDGET;
+use crate::thread_pool::FIRST_ATTEMPT_BUDGET;
 use crate::{Broker, ToErrorCode as _};
 
 type LookupResult = Result<Option<TimestampHit>, ErrorCode>;
@@ -105,14 +105,14 @@ impl Broker {
         };
         let first = search.clone();
         let found = match self
-            .cold_reads
+            .disk_reads
             .run(move || first(FIRST_ATTEMPT_BUDGET))
             .await
         {
             Some(found) => found,
-            // The search needs more work than `FIRST_ATTEMPT_BUDGET` allows, so repeat it on a worker thread.
-            // There are only a few workers, which limits the memory used for decompression.
-            None => self.workers.run_with_growing_budget(search).await,
+            // The search needs more work than `FIRST_ATTEMPT_BUDGET` allows, so repeat it in a thread pool.
+            // The pools have only a few threads, which limits the memory used for decompression.
+            None => self.worker_pools.run_with_growing_budget(search).await,
         };
         found.map_err(|error| {
             tracing::error!(

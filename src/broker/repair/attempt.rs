@@ -9,7 +9,7 @@ use ottla_replica::Replica;
 use ottla_replica::repair::{Lent, Need, lend_from};
 use ottla_storage::Offset;
 
-use super::lending::{self, RANGE_RESPONSE_BYTES_MAX};
+use super::donor::{self, RANGE_RESPONSE_BYTES_MAX};
 use super::search::{Answer, MissingRangeSearch, Step};
 use super::{ranges, replicas_to_ask};
 use crate::Broker;
@@ -99,8 +99,7 @@ impl Attempt<'_> {
     /// Asks the replica on broker `donor` for the missing offsets, and writes the batches that it sends into the log.
     async fn repair_from_replica(&mut self, donor: BrokerId, need: Need) -> Result<Answer, String> {
         let key = self.replica.key();
-        let lent =
-            lending::request_batches(self.broker, donor, key, &need, self.piece_bytes).await?;
+        let lent = donor::request_batches(self.broker, donor, key, &need, self.piece_bytes).await?;
         let (bytes, end) = match &lent {
             Lent::Records { records, end } => (records.len(), *end),
             &Lent::Deleted { log_start } => return Ok(Answer::Deleted { log_start }),
@@ -233,8 +232,8 @@ impl Attempt<'_> {
         let partition = key.partition.get();
         for lost in self
             .broker
-            .losses
-            .insert_and_return_new(key, &self.lost, &condition.holes)
+            .lost_ranges
+            .record_lost(key, &self.lost, &condition.holes)
         {
             tracing::error!(
                 topic,

@@ -13,10 +13,10 @@ use ottla_storage::Offset;
 use ottla_wire::error_code::ErrorCode;
 
 use super::search::{Answer, MissingRangeSearch, Step};
-use super::{lending, ranges, replicas_to_ask};
+use super::{donor, ranges, replicas_to_ask};
 use crate::Broker;
 
-/// Why an operator's request to skip lost offsets was rejected.
+/// Why an operator's request to skip lost offsets was refused.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SkipError {
     #[error("the log is being opened, checked or repaired: try again in a moment")]
@@ -125,7 +125,7 @@ async fn check_no_replica_has_range(
                     offsets,
                 };
                 search.record_answer(
-                    match lending::request_batches(broker, donor, key, &need, 1).await {
+                    match donor::request_batches(broker, donor, key, &need, 1).await {
                         Ok(Lent::Records { .. }) => {
                             return Err(SkipError::Repairable { donor, offset });
                         }

@@ -97,11 +97,11 @@ impl<'a> Driver<'a> {
             .scheduled
             .as_ref()
             .zip(interval)
-            .map_or(0, |(walk, interval)| {
-                schedule::rate_to_finish_on_time(walk.total, walk.remaining, interval, left)
+            .map_or(0, |(running, interval)| {
+                schedule::rate_to_finish_on_time(running.total, running.remaining, interval, left)
             });
         let is_requested = self.requested.is_some();
-        let Some(walk) = self.requested.as_mut().or(self.scheduled.as_mut()) else {
+        let Some(running) = self.requested.as_mut().or(self.scheduled.as_mut()) else {
             return left;
         };
         let (now, (then, cost)) = (clock::uptime(), self.last_step);
@@ -109,9 +109,9 @@ impl<'a> Driver<'a> {
         if now < due {
             return due.saturating_sub(now);
         }
-        let bytes_before = walk.pass.bytes_done;
-        let stepped = walk.run_step(&self.broker.replicas);
-        self.broker.scrubber.lock().status.bytes += walk.pass.bytes_done - bytes_before;
+        let bytes_before = running.pass.bytes_done;
+        let stepped = running.run_step(&self.broker.replicas);
+        self.broker.scrubber.lock().status.bytes += running.pass.bytes_done - bytes_before;
         match stepped {
             StepOutcome::Cost(cost) => self.last_step = (now, cost),
             StepOutcome::Waits => return RETRY_PAUSE,
@@ -133,17 +133,17 @@ impl<'a> Driver<'a> {
         let pass = shared.status.requested;
         drop(shared);
         let replicas = &self.broker.replicas;
-        let walk = self.requested.get_or_insert_with(|| RunningPass::new(pass));
+        let running = self.requested.get_or_insert_with(|| RunningPass::new(pass));
         if request.is_for_all {
-            walk.add_logs(replicas, replicas.all());
+            running.add_logs(replicas, replicas.all());
         } else {
             let keys = request.keys.iter();
-            walk.add_logs(
+            running.add_logs(
                 replicas,
                 keys.filter_map(|key| replicas.find(key.topic, key.partition)),
             );
         }
-        log_pass_start("requested", walk);
+        log_pass_start("requested", running);
         self.publish_status();
     }
 
@@ -168,13 +168,13 @@ impl<'a> Driver<'a> {
         let is_due = schedule::time_until_next_pass(self.progress.started, interval, now).is_zero();
         if self.scheduled.is_none() && (is_due || self.progress.position.is_some()) {
             let pass = self.broker.scrub_status().scheduled.new_running_pass();
-            let walk = self.scheduled.insert(RunningPass::new(pass));
-            walk.add_logs(&self.broker.replicas, self.broker.replicas.all());
+            let running = self.scheduled.insert(RunningPass::new(pass));
+            running.add_logs(&self.broker.replicas, self.broker.replicas.all());
             match self.progress.position {
-                Some(position) => walk.resume_at(position),
+                Some((key, offset)) => running.resume_at(key, offset),
                 None => self.progress.started = now,
             }
-            log_pass_start("scheduled", walk);
+            log_pass_start("scheduled", running);
             self.publish_status();
             self.save_progress();
         }
@@ -184,14 +184,14 @@ impl<'a> Driver<'a> {
     fn finish_requested_pass(&mut self) {
         let mut shared = self.broker.scrubber.lock();
         // Do not end the pass if another scrub request has just arrived. Its sender expects this pass to read the newly requested logs.
-        if let Some(walk) = self.requested.take_if(|_| shared.request.is_none()) {
-            shared.status.requested = finish_pass("requested", walk.pass);
+        if let Some(running) = self.requested.take_if(|_| shared.request.is_none()) {
+            shared.status.requested = finish_pass("requested", running.pass);
         }
     }
 
     fn finish_scheduled_pass(&mut self) {
-        if let Some(walk) = self.scheduled.take() {
-            let pass = finish_pass("scheduled", walk.pass);
+        if let Some(running) = self.scheduled.take() {
+            let pass = finish_pass("scheduled", running.pass);
             (self.progress.finished, self.progress.position) = (pass.finished, None);
             self.save_progress();
             self.broker.scrubber.lock().status.scheduled = pass;
@@ -200,11 +200,11 @@ impl<'a> Driver<'a> {
 
     fn publish_status(&self) {
         let status = &mut self.broker.scrubber.lock().status;
-        if let Some(walk) = &self.scheduled {
-            status.scheduled = walk.pass;
+        if let Some(running) = &self.scheduled {
+            status.scheduled = running.pass;
         }
-        if let Some(walk) = &self.requested {
-            status.requested = walk.pass;
+        if let Some(running) = &self.requested {
+            status.requested = running.pass;
         }
     }
 
@@ -226,8 +226,8 @@ impl<'a> Driver<'a> {
     }
 }
 
-fn log_pass_start(kind: &str, walk: &RunningPass) {
-    tracing::info!(kind, logs = walk.pass.logs_total, "a scrub is running");
+fn log_pass_start(kind: &str, running: &RunningPass) {
+    tracing::info!(kind, logs = running.pass.logs_total, "a scrub is running");
 }
 
 fn finish_pass(kind: &str, pass: Pass) -> Pass {

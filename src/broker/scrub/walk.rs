@@ -95,7 +95,7 @@ impl RunningPass {
     }
 
     /// Resumes an interrupted pass at `offset` in the log `key`. Earlier logs and offsets were already read, and are skipped.
-    pub(super) fn resume_at(&mut self, (key, offset): (ReplicaKey, Offset)) {
+    pub(super) fn resume_at(&mut self, key: ReplicaKey, offset: Offset) {
         self.waiting = self.waiting.split_off(&key);
         self.remaining = self.waiting.values().sum();
         self.pass.logs_total = self.waiting.len().try_into().unwrap_or(u32::MAX);
@@ -135,7 +135,7 @@ impl RunningPass {
                 self.count_finished_log(&reading);
                 0
             }
-            Err(NotVerifiedReason::NotNow) if reading.start_or_check_wait_timer() => {
+            Err(NotVerifiedReason::NotNow) if reading.may_keep_waiting() => {
                 self.reading = Some(reading);
                 return StepOutcome::Waits;
             }
@@ -213,7 +213,8 @@ impl LogScan {
         Ok(Some(scrubbed.bytes))
     }
 
-    fn start_or_check_wait_timer(&mut self) -> bool {
+    /// Whether the wait for the log is still within `LOG_READY_TIMEOUT`. The first call starts the timer.
+    fn may_keep_waiting(&mut self) -> bool {
         let now = clock::mono();
         now.since(*self.waits_since.get_or_insert(now)) < LOG_READY_TIMEOUT
     }

@@ -9,9 +9,9 @@ use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
-use super::lender::SharePartition;
+use super::partition::SharePartition;
 use super::session::Session;
-use super::{Refusal, TopicIdPartition, authorize_and_find_leader_replica};
+use super::{Refusal, TopicIdPartition, find_readable_leader};
 use crate::context::Context;
 
 /// A request's acknowledgements, by partition. If the request lists a partition twice, the two entries are merged.
@@ -25,7 +25,7 @@ type RevisionToSave = Result<Option<(Arc<SharePartition>, Revision)>, Refusal>;
 /// Acknowledgements that have been applied in memory, but not yet confirmed to the client.
 #[derive(Debug)]
 pub(crate) struct AppliedAcks {
-    receipts: Vec<(TopicIdPartition, RevisionToSave)>,
+    revisions: Vec<(TopicIdPartition, RevisionToSave)>,
 }
 
 impl RequestedAcks {
@@ -56,27 +56,28 @@ impl RequestedAcks {
         );
         let apply = |key, acks: Result<Acknowledgements, AckError>| -> RevisionToSave {
             let acks = acks?;
-            let replica = authorize_and_find_leader_replica(cx, key)
-                .map_err(|missing| missing.error_code())?;
+            let replica = find_readable_leader(cx, key).map_err(|missing| missing.error_code())?;
             let Some(first) = acks.first_offset() else {
                 return Ok(None);
             };
-            session.with_turn_state(|turns| turns.note_acknowledgement(now, rules.lock_duration));
-            let lender = cx
+            session.with_permission_state(|state| {
+                state.note_acknowledgement(now, rules.lock_duration);
+            });
+            let share_partition = cx
                 .broker
                 .shares
                 .find_share_partition(&session.group, replica.key())
                 .ok_or(AckError::NotHeld(first))?;
-            let revision = lender.update_and_request_delayed_save(|window, _| {
+            let revision = share_partition.update_and_request_delayed_save(|window, _| {
                 window.acknowledge(&session.member, &acks, now, &rules)
             });
             Ok(Some((
-                lender,
+                share_partition,
                 revision.unwrap_or(Err(AckError::NotHeld(first)))?,
             )))
         };
         AppliedAcks {
-            receipts: self
+            revisions: self
                 .0
                 .into_iter()
                 .map(|(key, acks)| (key, apply(key, acks)))
@@ -92,15 +93,17 @@ impl AppliedAcks {
         self,
         deadline: MonoMillis,
     ) -> Vec<(TopicIdPartition, Refusal)> {
-        for (_, receipt) in &self.receipts {
-            if let Ok(Some((lender, revision))) = receipt {
-                lender.request_save_of(*revision);
+        for (_, to_save) in &self.revisions {
+            if let Ok(Some((share_partition, revision))) = to_save {
+                share_partition.request_save_of(*revision);
             }
         }
-        let mut outcomes = Vec::with_capacity(self.receipts.len());
-        for (key, receipt) in self.receipts {
-            let refusal = match receipt {
-                Ok(Some((lender, revision))) => lender.await_save(revision, deadline).await.err(),
+        let mut outcomes = Vec::with_capacity(self.revisions.len());
+        for (key, to_save) in self.revisions {
+            let refusal = match to_save {
+                Ok(Some((share_partition, revision))) => {
+                    share_partition.await_save(revision, deadline).await.err()
+                }
                 other => other.err(),
             };
             outcomes.push((key, refusal.unwrap_or_default()));

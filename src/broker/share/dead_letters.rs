@@ -27,7 +27,7 @@ use ottla_wire::reader::Reader;
 use ottla_wire::records::Records;
 use tokio::sync::Notify;
 
-use super::lender::SharePartition;
+use super::partition::SharePartition;
 use super::{log, warnings};
 use crate::Broker;
 use crate::context::{ConnectionContext, Context};
@@ -43,22 +43,26 @@ const PRODUCE_TIMEOUT_MS: i32 = 5000;
 /// The byte limit for reading the failed records from their partition, to copy them into one batch of dead letters.
 const ORIGINAL_RECORDS_READ_BYTES: u64 = 1 << 20;
 
-/// Keeps writing one share group's undeliverable records of one partition to the dead-letter topic. `dying` is notified when more
+/// Keeps writing one share group's undeliverable records of one partition to the dead-letter topic. `letters_pending` is notified when more
 /// such records are waiting.
 ///
 /// The loop ends once the cluster is read-only, because a standby cluster may be taking over, and would miss anything written later.
-pub(super) async fn run_writer(cx: &Context, lender: &SharePartition, dying: &Notify) {
+pub(super) async fn run_writer(
+    cx: &Context,
+    share_partition: &SharePartition,
+    letters_pending: &Notify,
+) {
     let mut backoff = Backoff::new(RETRY_PAUSE, RETRY_PAUSE_MAX);
     loop {
-        let (revision, letters) = lender
+        let (revision, letters) = share_partition
             .update_delivery_state(|window, _| window.dead_letters())
             .unwrap_or_default();
         if letters.is_empty() {
-            *lender.dead_letter_error.lock() = None;
-            dying.notified().await;
+            *share_partition.dead_letter_error.lock() = None;
+            letters_pending.notified().await;
             continue;
         }
-        if lender
+        if share_partition
             .await_save(revision, super::state_save_deadline())
             .await
             .is_err()
@@ -71,32 +75,34 @@ pub(super) async fn run_writer(cx: &Context, lender: &SharePartition, dying: &No
         }
         // Box the write's future. Otherwise it would be part of this task's future, and take memory even in partitions without dead
         // letters.
-        match Box::pin(write_one_batch(cx, lender, letters)).await {
+        match Box::pin(write_one_batch(cx, share_partition, letters)).await {
             Ok(DeadLetterWriteResult {
                 letters,
                 incomplete,
             }) => {
                 backoff.reset();
-                *lender.dead_letter_error.lock() = None;
+                *share_partition.dead_letter_error.lock() = None;
                 if let Some(offset) = incomplete.first() {
-                    warnings::warn_of_incomplete_dead_letter(&cx.broker, lender, *offset);
+                    warnings::warn_of_incomplete_dead_letter(&cx.broker, share_partition, *offset);
                 }
-                lender.update_and_request_save(|window, _| {
+                share_partition.update_and_request_save(|window, _| {
                     window
                         .count_incomplete_letters(incomplete.len().try_into().unwrap_or(i64::MAX));
                     window.bury(&letters);
                 });
             }
             Err(reason) => {
-                if lender
+                if share_partition
                     .dead_letter_error
                     .lock()
                     .replace(reason.clone())
                     .as_ref()
                     != Some(&reason)
                 {
-                    let (group, topic) =
-                        (shortened(lender.group.as_str()), &**lender.replica.topic());
+                    let (group, topic) = (
+                        shortened(share_partition.group.as_str()),
+                        &**share_partition.replica.topic(),
+                    );
                     tracing::warn!(
                         group,
                         topic,
@@ -109,7 +115,7 @@ pub(super) async fn run_writer(cx: &Context, lender: &SharePartition, dying: &No
                 tokio::time::sleep(backoff.fail()).await;
                 // Save the group's progress to find out whether the group still exists. If it was deleted, the save fails, and this
                 // writer is stopped.
-                lender.request_save_even_if_unchanged();
+                share_partition.request_save_even_if_unchanged();
             }
         }
     }
@@ -126,11 +132,15 @@ struct DeadLetterWriteResult {
 /// Writes at most one batch to the share group's dead-letter topic, starting with the first entry of `letters`.
 async fn write_one_batch(
     cx: &Context,
-    lender: &SharePartition,
+    share_partition: &SharePartition,
     mut letters: Vec<DeadLetters>,
 ) -> Result<DeadLetterWriteResult, String> {
-    let (broker, replica, image) = (&cx.broker, &lender.replica, cx.broker.metadata.image());
-    let config = dead_letter_config(broker, &image, lender.group.as_str());
+    let (broker, replica, image) = (
+        &cx.broker,
+        &share_partition.replica,
+        cx.broker.metadata.image(),
+    );
+    let config = dead_letter_config(broker, &image, share_partition.group.as_str());
     // Write no letter for a record of the dead-letter topic itself. Otherwise the group would receive that letter as a new record.
     if config.topic.is_empty() || config.topic.as_str() == &**replica.topic() {
         return Ok(DeadLetterWriteResult {
@@ -145,7 +155,7 @@ async fn write_one_batch(
     if config.copies_record {
         check_copying_does_not_bypass_acls(
             broker,
-            lender.group.as_str(),
+            share_partition.group.as_str(),
             replica.topic(),
             &config.topic,
         )?;
@@ -178,8 +188,8 @@ async fn write_one_batch(
         }
         remove_letters_from_offset(&mut letters, covered);
     }
-    let draft = DeadLetterBatchBuilder {
-        group: lender.group.clone(),
+    let builder = DeadLetterBatchBuilder {
+        group: share_partition.group.clone(),
         topic: replica.topic().clone(),
         partition: replica.key().partition.get(),
         letters: letters.clone(),
@@ -196,7 +206,7 @@ async fn write_one_batch(
                 .as_ref()
                 .map(log::FoundBatches::read_bytes)
                 .transpose()?;
-            draft.build_batch(&bytes.unwrap_or_default())
+            builder.build_batch(&bytes.unwrap_or_default())
         })
     };
     let DeadLetterBatch {
@@ -204,7 +214,7 @@ async fn write_one_batch(
         end,
         incomplete,
     } = broker
-        .workers
+        .worker_pools
         .run_with_growing_budget(compose)
         .await
         .map_err(|error| format!("their records cannot be copied ({error})"))?;

@@ -59,7 +59,7 @@ pub(super) fn forget_cache_misses(broker: &Broker, group: &GroupId, key: Replica
 
 /// If the share group has waited too long for its next record to be downloaded from the object store, returns a message for the operator.
 /// Also retries that download, so that the problem can go away even if no member is fetching.
-pub(super) fn retry_and_describe_overdue_download(
+pub(super) fn check_overdue_download(
     broker: &Broker,
     group: &GroupId,
     replica: &Replica,

@@ -20,7 +20,7 @@ use ottla_telemetry::steps;
 use ottla_wire::error_code::ErrorCode;
 use tokio::sync::Notify;
 
-use super::lender::SharePartition;
+use super::partition::SharePartition;
 use super::{Refusal, dead_letters, log, store, warnings};
 use crate::context::Context;
 use crate::partitions;
@@ -36,7 +36,7 @@ const SAVE_LINGER: Duration = Duration::from_millis(10);
 
 struct Driver {
     cx: Context,
-    lender: Arc<SharePartition>,
+    share_partition: Arc<SharePartition>,
     failure_count: u32,
     reporter: Reporter,
     /// The partition's latest offset when the task first tried to load the group's progress. A new group that resets to `latest` starts
@@ -48,12 +48,12 @@ struct Driver {
 
 /// Starts the share partition's background task on the current thread. The task runs with the node's own principal, and may outlive the
 /// connection of `cx`.
-pub(super) fn spawn(cx: &Context, lender: Arc<SharePartition>) {
+pub(super) fn spawn(cx: &Context, share_partition: Arc<SharePartition>) {
     let cx = Context::for_internal_request(cx.broker.clone(), cx.core.clone(), cx.api);
     let driver = Driver {
         reporter: cx.broker.problem_list().reporter(),
         cx,
-        lender,
+        share_partition,
         failure_count: 0,
         latest: None,
         refusal: None,
@@ -66,8 +66,8 @@ pub(super) fn spawn(cx: &Context, lender: Arc<SharePartition>) {
 
 impl Driver {
     async fn run(mut self) {
-        let (cx, lender) = (self.cx.clone(), self.lender.clone());
-        let _watching = lender.replica.watch(lender.clone());
+        let (cx, share_partition) = (self.cx.clone(), self.share_partition.clone());
+        let _watching = share_partition.replica.watch(share_partition.clone());
         if !self.await_topic_restore().await {
             self.refusal = Some(ErrorCode::NotLeaderOrFollower.into());
             return;
@@ -84,9 +84,9 @@ impl Driver {
                     code.into()
                 }
                 Err(code)
-                    if self.report_failure_and_back_off(code).await
+                    if self.back_off_after_failure(code).await
                         && self.is_still_leader(None)
-                        && !lender.stop_if_unused(false) =>
+                        && !share_partition.stop_if_unused(false) =>
                 {
                     continue;
                 }
@@ -95,10 +95,10 @@ impl Driver {
             return;
         };
         self.reporter.clear();
-        let dying = Notify::new();
+        let letters_pending = Notify::new();
         tokio::select! {
-            () = self.keep_expiring_locks_and_saving(epoch, &dying) => {}
-            () = dead_letters::run_writer(&cx, &lender, &dying) => {}
+            () = self.maintain_delivery_state(epoch, &letters_pending) => {}
+            () = dead_letters::run_writer(&cx, &share_partition, &letters_pending) => {}
         }
     }
 
@@ -108,10 +108,13 @@ impl Driver {
     /// Returns `false` if the task must stop instead, for example because this broker no longer leads the partition.
     async fn await_topic_restore(&self) -> bool {
         let broker = &self.cx.broker;
-        let topic = self.lender.replica.key().topic;
+        let topic = self.share_partition.replica.key().topic;
         while broker.metadata.load().is_restoring(topic) {
             let is_leader = self.epoch_if_leader().is_some();
-            if !is_leader || broker.purgatory.is_closed() || self.lender.stop_if_unused(false) {
+            if !is_leader
+                || broker.purgatory.is_closed()
+                || self.share_partition.stop_if_unused(false)
+            {
                 return false;
             }
             tokio::time::sleep(RESTORE_POLL_INTERVAL).await;
@@ -120,7 +123,7 @@ impl Driver {
     }
 
     async fn load_progress(&mut self) -> Result<LeaderEpoch, ErrorCode> {
-        let (cx, replica) = (&self.cx, &self.lender.replica);
+        let (cx, replica) = (&self.cx, &self.share_partition.replica);
         let epoch = self
             .epoch_if_leader()
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -132,7 +135,7 @@ impl Driver {
         let claim = Claim {
             leader_epoch: epoch.get(),
             broker_epoch: BrokerEpoch::to_wire(cx.broker.epoch()),
-            serial: cx.broker.shares.claims.fetch_add(1, Ordering::Relaxed) + 1,
+            serial: cx.broker.shares.load_serial.fetch_add(1, Ordering::Relaxed) + 1,
         };
         let progress = if let Some(progress) = self
             .load_or_save_progress(Stored::load(claim))
@@ -145,7 +148,7 @@ impl Driver {
                 cx.broker
                     .metadata
                     .load()
-                    .group_overrides(self.lender.group.as_str()),
+                    .group_overrides(self.share_partition.group.as_str()),
             );
             Progress::at(
                 log::initial_offset(
@@ -175,30 +178,31 @@ impl Driver {
             window.saved(state.revision);
             self.load_or_save_progress(state).await?;
         }
-        self.lender.start_serving(epoch, window);
+        self.share_partition.start_serving(epoch, window);
         Ok(epoch)
     }
 
-    async fn keep_expiring_locks_and_saving(&mut self, epoch: LeaderEpoch, dying: &Notify) {
-        let lender = self.lender.clone();
+    /// Keeps expiring locks and saving the changes.
+    async fn maintain_delivery_state(&mut self, epoch: LeaderEpoch, letters_pending: &Notify) {
+        let share_partition = self.share_partition.clone();
         let mut linger_end = None;
         // Stop expiring locks once the cluster is read-only. Members cannot acknowledge records then, so each expired lock would be
         // wrongly counted as a failed delivery.
         while self.cx.broker.metadata.load().read_only().is_none() {
             let now = clock::mono();
             linger_end = linger_end.filter(|end| now < *end);
-            lender
+            share_partition
                 .is_lingering
                 .store(linger_end.is_some(), Ordering::SeqCst);
-            let rules = super::rules_of_group(&self.cx.broker, &lender.group);
-            lender.set_share_rules(rules);
+            let rules = super::rules_of_group(&self.cx.broker, &share_partition.group);
+            share_partition.set_share_rules(rules);
             let (mut overdue, mut dropped) = (None, Vec::new());
-            let due = lender.update_delivery_state(|window, _| {
+            let due = share_partition.update_delivery_state(|window, _| {
                 overdue = window.overdue(now);
                 window.expire(now, &rules);
                 match window.dead_letters().1 {
                     letters if letters.is_empty() => {}
-                    _ if rules.has_dead_letters => dying.notify_one(),
+                    _ if rules.has_dead_letters => letters_pending.notify_one(),
                     letters => {
                         window.bury(&letters);
                         dropped = letters;
@@ -208,10 +212,10 @@ impl Driver {
                 (window.next_save(), deadlines.into_iter().flatten().min())
             });
             if let Some((member, offset)) = overdue {
-                warnings::warn_of_expired_lock(&self.cx.broker, &lender, &member, offset);
+                warnings::warn_of_expired_lock(&self.cx.broker, &share_partition, &member, offset);
             }
             if let Some(first) = dropped.first() {
-                warnings::warn_of_dropped_record(&self.cx.broker, &lender, first);
+                warnings::warn_of_dropped_record(&self.cx.broker, &share_partition, first);
             }
             let (save, deadline) = due.unwrap_or_default();
             let is_idle = save.is_none();
@@ -221,30 +225,37 @@ impl Driver {
                     Ok(_) => {
                         self.failure_count = 0;
                         self.reporter.clear();
-                        lender.mark_saved(revision);
+                        share_partition.mark_saved(revision);
                         linger_end = Some(clock::mono().saturating_add(SAVE_LINGER));
                     }
                     Err(ErrorCode::FencedStateEpoch | ErrorCode::GroupIdNotFound) => return,
-                    Err(code) if self.report_failure_and_back_off(code).await => {}
+                    Err(code) if self.back_off_after_failure(code).await => {}
                     Err(_) => return,
                 }
             }
             let may_abandon = is_idle && self.cx.broker.purgatory.is_closed();
-            if !self.is_still_leader(Some(epoch)) || lender.stop_if_unused(may_abandon) {
+            if !self.is_still_leader(Some(epoch)) || share_partition.stop_if_unused(may_abandon) {
                 return;
             }
             match deadline.into_iter().chain(linger_end).min() {
                 _ if !is_idle => {}
                 Some(at) => drop(
-                    tokio::time::timeout(at.since(clock::mono()), lender.work.notified()).await,
+                    tokio::time::timeout(
+                        at.since(clock::mono()),
+                        share_partition.driver_wakeup.notified(),
+                    )
+                    .await,
                 ),
-                None => lender.work.notified().await,
+                None => share_partition.driver_wakeup.notified().await,
             }
         }
     }
 
     async fn load_or_save_progress(&self, state: Stored) -> Result<Stored, ErrorCode> {
-        let (group, key) = (self.lender.group.clone(), self.lender.replica.key());
+        let (group, key) = (
+            self.share_partition.group.clone(),
+            self.share_partition.replica.key(),
+        );
         store::load_or_save_at_coordinator(
             &self.cx.broker,
             StoreShare {
@@ -258,7 +269,10 @@ impl Driver {
 
     /// The partition's leader epoch, if the metadata names this broker as the leader.
     fn epoch_if_leader(&self) -> Option<LeaderEpoch> {
-        let (image, key) = (self.cx.broker.metadata.load(), self.lender.replica.key());
+        let (image, key) = (
+            self.cx.broker.metadata.load(),
+            self.share_partition.replica.key(),
+        );
         let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
         (partition.leader == Some(self.cx.broker.id)).then_some(partition.leader_epoch)
     }
@@ -266,22 +280,27 @@ impl Driver {
     /// Whether this broker still leads the partition. If `epoch` is given, the leader epoch must also equal it.
     /// A closed log does not count as lost leadership, so members keep their record locks while the log is moved or repaired.
     fn is_still_leader(&self, epoch: Option<LeaderEpoch>) -> bool {
-        matches!(**self.lender.replica.view(), View::Led(_) | View::Closed)
-            && self
-                .epoch_if_leader()
-                .is_some_and(|now| epoch.is_none_or(|it| it == now))
+        matches!(
+            **self.share_partition.replica.view(),
+            View::Led(_) | View::Closed
+        ) && self
+            .epoch_if_leader()
+            .is_some_and(|now| epoch.is_none_or(|it| it == now))
     }
 
     /// Reports a failed load or save, and waits before the next attempt. Returns `false` if the node is stopping.
-    async fn report_failure_and_back_off(&mut self, code: ErrorCode) -> bool {
+    async fn back_off_after_failure(&mut self, code: ErrorCode) -> bool {
         self.failure_count = self.failure_count.saturating_add(1);
-        let (group, replica) = (shortened(self.lender.group.as_str()), &self.lender.replica);
+        let (group, replica) = (
+            shortened(self.share_partition.group.as_str()),
+            &self.share_partition.replica,
+        );
         let (topic, partition) = (&**replica.topic(), replica.key().partition.get());
         let message = format!(
             "share group {group} gets no records from {topic}-{partition}, because its progress cannot be loaded or saved ({code})"
         );
         let problem = Problem::new(Code::QueueStalled, message)
-            .affecting("group", [self.lender.group.as_str()])
+            .affecting("group", [self.share_partition.group.as_str()])
             .affecting("partition", [format!("{topic}-{partition}")]);
         self.reporter.raise(problem);
         if self.failure_count == RETRY_PAUSE_STEPS_MAX {
@@ -295,14 +314,17 @@ impl Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        self.lender.stop_serving(self.refusal.take());
-        let key = (self.lender.group.clone(), self.lender.replica.key());
-        let mut lenders = self.cx.broker.shares.lenders.lock();
-        if lenders
+        self.share_partition.stop_serving(self.refusal.take());
+        let key = (
+            self.share_partition.group.clone(),
+            self.share_partition.replica.key(),
+        );
+        let mut share_partitions = self.cx.broker.shares.share_partitions.lock();
+        if share_partitions
             .get(&key)
-            .is_some_and(|it| Arc::ptr_eq(it, &self.lender))
+            .is_some_and(|it| Arc::ptr_eq(it, &self.share_partition))
         {
-            lenders.remove(&key);
+            share_partitions.remove(&key);
         }
     }
 }

@@ -19,12 +19,10 @@ use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
-use super::lender::{Availability, SharePartition};
+use super::partition::{Availability, SharePartition};
+use super::permission::{DeliveryPermissionState, LockedRecordsKind};
 use super::session::Session;
-use super::turns::{DeliveryTurnState, LockedRecordsKind};
-use super::{
-    Refusal, TopicIdPartition, authorize_and_find_leader_replica, bidding, downloads, log,
-};
+use super::{Refusal, TopicIdPartition, downloads, find_readable_leader, log, permission_requests};
 use crate::context::Context;
 use crate::partitions::PartitionLookupError;
 use crate::reply::FileSlice;
@@ -56,7 +54,7 @@ pub(crate) struct FetchLimits {
 pub(crate) type Delivery = Result<(FileSlice, Vec<Lent>), Refusal>;
 
 struct ReservedRecords {
-    lender: Arc<SharePartition>,
+    share_partition: Arc<SharePartition>,
     /// The id under which the records are reserved. Dropping this struct cancels the reservation. The id is `None` once it has been passed
     /// to `Window::hand_over`, after which there is nothing to cancel.
     reservation: Option<Revision>,
@@ -66,7 +64,7 @@ struct ReservedRecords {
 impl Drop for ReservedRecords {
     fn drop(&mut self) {
         if let Some(reservation) = self.reservation {
-            self.lender
+            self.share_partition
                 .update_and_request_save(|window, _| window.cancel(reservation));
         }
     }
@@ -80,22 +78,22 @@ enum NextCheck {
     Later,
     Soon,
     Now,
-    /// There are records, but it is another broker's turn to serve the member.
-    NextTurn,
+    /// There are records, but this broker was refused permission to deliver them to the member.
+    AfterRefusal,
 }
 
 pub(crate) struct RecordGatherer<'a> {
     cx: &'a Context,
     session: &'a Session,
     limits: FetchLimits,
-    loans: BTreeMap<TopicIdPartition, ReservedRecords>,
+    reserved: BTreeMap<TopicIdPartition, ReservedRecords>,
     refusals: BTreeMap<TopicIdPartition, Refusal>,
     loading: BTreeSet<TopicIdPartition>,
     /// A pass over the partitions may skip a partition that has fewer than `min_bytes` available. This is the total of the bytes that the
     /// current pass has skipped in that way. If the total reaches `min_bytes`, the fetch makes another pass without that minimum.
     deferred_bytes: u64,
     /// Whether the member must acknowledge the records that it holds before it gets more. This is set if a record must be the only one
-    /// that the member holds. It is also set if brokers take turns delivering to the member, and another broker has the turn.
+    /// that the member holds. It is also set if this broker was refused permission to deliver to the member.
     must_drain: bool,
     is_last_delivery: bool,
 }
@@ -106,7 +104,7 @@ impl<'a> RecordGatherer<'a> {
             cx,
             session,
             limits,
-            loans: BTreeMap::new(),
+            reserved: BTreeMap::new(),
             refusals: BTreeMap::new(),
             loading: BTreeSet::new(),
             deferred_bytes: 0,
@@ -121,12 +119,12 @@ impl<'a> RecordGatherer<'a> {
         mut self,
         deadline: MonoMillis,
     ) -> Vec<(TopicIdPartition, Delivery)> {
-        for loan in self.loans.values() {
+        for reserved in self.reserved.values() {
             // Ignore errors. If the coordinator has not saved a reservation, `Window::hand_over` below cancels it, and the member fetches
             // again.
-            let _ = loan
-                .lender
-                .await_save(loan.reservation.unwrap_or_default(), deadline)
+            let _ = reserved
+                .share_partition
+                .await_save(reserved.reservation.unwrap_or_default(), deadline)
                 .await;
         }
         if self.is_last_delivery && !self.cx.broker.metadata.load().supports(Feature::ShareTurns) {
@@ -147,10 +145,11 @@ impl<'a> RecordGatherer<'a> {
         let refusals = std::mem::take(&mut self.refusals).into_iter();
         let mut deliveries: Vec<_> = refusals.map(|(key, refusal)| (key, Err(refusal))).collect();
         let mut highest_count: Option<i8> = None;
-        for (key, loan) in &mut self.loans {
+        for (key, reserved) in &mut self.reserved {
             let lent = self.session.run_if_open(|| {
-                let reservation = loan.reservation.take()?;
-                loan.lender
+                let reservation = reserved.reservation.take()?;
+                reserved
+                    .share_partition
                     .update_and_request_delayed_save(|window, rules| {
                         window.hand_over(reservation, &self.session.member, clock::mono(), rules)
                     })
@@ -158,15 +157,15 @@ impl<'a> RecordGatherer<'a> {
             if let Some(lent) = lent.filter(|lent| !lent.is_empty()) {
                 self.session.note_locked_records(*key);
                 highest_count = highest_count.max(lent.iter().map(|it| it.delivery_count).max());
-                let traffic = loan.lender.replica.traffic();
+                let traffic = reserved.share_partition.replica.traffic();
                 traffic.add(|flows| &flows.fetches, 1);
-                traffic.consumed(loan.records.len.into());
-                deliveries.push((*key, Ok((loan.records.clone(), lent))));
+                traffic.consumed(reserved.records.len.into());
+                deliveries.push((*key, Ok((reserved.records.clone(), lent))));
             }
         }
         if let Some(count) = highest_count {
             self.session
-                .with_turn_state(|turns| turns.note_delivery(clock::mono(), count > 1));
+                .with_permission_state(|state| state.note_delivery(clock::mono(), count > 1));
         }
         deliveries
     }
@@ -185,15 +184,15 @@ impl<'a> RecordGatherer<'a> {
             if waited >= max_wait {
                 self.limits.min_bytes = 0;
             }
-            let again = self.reserve_from_ready_partitions().await;
+            let next_check = self.reserve_from_ready_partitions().await;
             self.wake_next_fetch();
-            let is_busy = again == NextCheck::Now || !self.loading.is_empty();
+            let is_busy = next_check == NextCheck::Now || !self.loading.is_empty();
             let patience = if is_busy {
                 max_wait.max(WAIT_FOR_STATE_LOAD_MIN)
             } else {
                 max_wait
             };
-            if !self.loans.is_empty()
+            if !self.reserved.is_empty()
                 || waited >= patience
                 || self.refusals.len() >= self.session.partition_count()
                 || self
@@ -203,24 +202,24 @@ impl<'a> RecordGatherer<'a> {
             {
                 return;
             }
-            if again < NextCheck::Now {
+            if next_check < NextCheck::Now {
                 self.session
-                    .with_turn_state(DeliveryTurnState::release_permission);
+                    .with_permission_state(DeliveryPermissionState::release_permission);
             }
-            let until = match again {
+            let until = match next_check {
                 NextCheck::Never => patience,
                 NextCheck::Later => {
                     patience.min(waited + (max_wait / 4).clamp(POLL_INTERVAL, RECHECK_INTERVAL_MAX))
                 }
                 NextCheck::Soon => patience.min(waited + POLL_INTERVAL),
-                NextCheck::NextTurn => {
+                NextCheck::AfterRefusal => {
                     self.must_drain =
                         self.session.locked_records_kind() != LockedRecordsKind::Nothing;
                     patience.min(
                         waited
                             + self
                                 .session
-                                .with_turn_state(|turns| turns.permission_retry_pause()),
+                                .with_permission_state(|state| state.permission_retry_pause()),
                     )
                 }
                 NextCheck::Now => {
@@ -236,12 +235,12 @@ impl<'a> RecordGatherer<'a> {
 
     /// Waits until a partition may have records, or until `deadline`. Returns `false` if the purgatory is full or the node is stopping.
     async fn wait_for_records(&self, deadline: MonoMillis) -> bool {
-        let Some(mut place) = self.cx.broker.purgatory.try_reserve_slot() else {
+        let Some(mut slot) = self.cx.broker.purgatory.try_reserve_slot() else {
             return false;
         };
         let mut timer = None;
         poll_fn(|task| {
-            if place.closing.as_mut().poll(task).is_ready() {
+            if slot.closing.as_mut().poll(task).is_ready() {
                 return Poll::Ready(false);
             }
             if clock::mono() >= deadline
@@ -256,34 +255,34 @@ impl<'a> RecordGatherer<'a> {
     }
 
     fn wake_next_fetch(&self) {
-        if let Some(lender) = self.session.inbox.unregister_waker() {
-            lender.wake_next_fetch();
+        if let Some(share_partition) = self.session.inbox.unregister_waker() {
+            share_partition.wake_next_fetch();
         }
     }
 
     /// Tries once to reserve records in each partition that may have some. It stops early if the fetch is full or has to wait.
     async fn reserve_from_ready_partitions(&mut self) -> NextCheck {
         let rules = super::rules_of_group(&self.cx.broker, &self.session.group);
-        let mut again = NextCheck::Never;
+        let mut next_check = NextCheck::Never;
         self.deferred_bytes = 0;
-        for count in 1..=self.session.inbox.clear_wakeup_and_count_partitions() {
+        for count in 1..=self.session.inbox.begin_pass() {
             if count % PARTITIONS_PER_YIELD == 0 {
                 tokio::task::yield_now().await;
             }
             let Some(key) = self.session.next_ready_partition() else {
                 break;
             };
-            if self.loans.contains_key(&key) || self.refusals.contains_key(&key) {
+            if self.reserved.contains_key(&key) || self.refusals.contains_key(&key) {
                 continue;
             }
             self.loading.remove(&key);
             match self.reserve_from_partition(key, rules).await {
-                Ok(when) => again = again.max(when),
+                Ok(when) => next_check = next_check.max(when),
                 Err(refusal) => drop(self.refusals.insert(key, refusal)),
             }
             if self.must_drain
-                || again == NextCheck::NextTurn
-                || (!self.loans.is_empty()
+                || next_check == NextCheck::AfterRefusal
+                || (!self.reserved.is_empty()
                     && (self.limits.appetite.records <= 0 || self.limits.max_bytes == 0))
             {
                 break;
@@ -293,7 +292,7 @@ impl<'a> RecordGatherer<'a> {
             self.limits.min_bytes = 0;
             return NextCheck::Now;
         }
-        again
+        next_check
     }
 
     async fn reserve_from_partition(
@@ -301,7 +300,7 @@ impl<'a> RecordGatherer<'a> {
         key: TopicIdPartition,
         rules: ShareRules,
     ) -> Result<NextCheck, Refusal> {
-        let replica = match authorize_and_find_leader_replica(self.cx, key) {
+        let replica = match find_readable_leader(self.cx, key) {
             Ok(replica) => replica,
             Err(PartitionLookupError::NotApplied) => return Ok(NextCheck::Soon),
             Err(missing) => {
@@ -309,12 +308,12 @@ impl<'a> RecordGatherer<'a> {
                 return Err(missing.error_code().into());
             }
         };
-        let Some(lender) = self.session.attach_to_partition(self.cx, key, &replica) else {
+        let Some(share_partition) = self.session.attach_to_partition(self.cx, key, &replica) else {
             return Ok(NextCheck::Never);
         };
-        match lender.check_for_records_or_enqueue_session(&self.session.inbox, rules) {
+        match share_partition.poll_availability(&self.session.inbox, rules) {
             Availability::From(offset, led) => Ok(self
-                .read_and_reserve_records(key, lender, (offset, &led), rules)
+                .read_and_reserve_records(key, share_partition, offset, &led, rules)
                 .await?),
             Availability::Nothing => Ok(NextCheck::Never),
             Availability::Loading => {
@@ -323,7 +322,7 @@ impl<'a> RecordGatherer<'a> {
             }
             Availability::Unsettled => {
                 replica.ask_open();
-                lender.work.notify_one();
+                share_partition.driver_wakeup.notify_one();
                 Ok(NextCheck::Soon)
             }
             Availability::Ended(refusal) => {
@@ -338,17 +337,21 @@ impl<'a> RecordGatherer<'a> {
     async fn read_and_reserve_records(
         &mut self,
         key: TopicIdPartition,
-        lender: Arc<SharePartition>,
-        (from, led): (i64, &Led),
+        share_partition: Arc<SharePartition>,
+        from: i64,
+        led: &Led,
         rules: ShareRules,
     ) -> Result<NextCheck, ErrorCode> {
         let (cx, limits) = (self.cx, &mut self.limits);
-        let log_start = log::start_offset(&cx.broker, &lender.replica, led);
+        let log_start = log::start_offset(&cx.broker, &share_partition.replica, led);
         if from < log_start {
-            let skipped =
-                lender.update_and_request_save(|window, _| window.follow_log_start(log_start));
+            let skipped = share_partition
+                .update_and_request_save(|window, _| window.follow_log_start(log_start));
             if let Some(count @ 1..) = skipped {
-                let (group, topic) = (shortened(lender.group.as_str()), &**lender.replica.topic());
+                let (group, topic) = (
+                    shortened(share_partition.group.as_str()),
+                    &**share_partition.replica.topic(),
+                );
                 tracing::warn!(
                     group,
                     topic,
@@ -359,21 +362,27 @@ impl<'a> RecordGatherer<'a> {
             }
             return Ok(NextCheck::Now);
         }
-        if lender.read_delivery_state(|window, _| window.is_next_alone(&rules)) == Some(true)
+        if share_partition.read_delivery_state(|window, _| window.is_next_alone(&rules))
+            == Some(true)
             && self.session.locked_records_kind() != LockedRecordsKind::Nothing
         {
             self.session.inbox.revisit_last_partition();
             self.must_drain = true;
             return Ok(NextCheck::Now);
         }
-        let is_rationed =
-            lender.read_delivery_state(|window, _| window.is_next_rationed(&rules)) == Some(true);
-        if self.loans.is_empty()
-            && !bidding::ask_peers_for_delivery_permission(&cx.broker, self.session, is_rationed)
-                .await
+        let is_rationed = share_partition
+            .read_delivery_state(|window, _| window.is_next_rationed(&rules))
+            == Some(true);
+        if self.reserved.is_empty()
+            && !permission_requests::obtain_delivery_permission(
+                &cx.broker,
+                self.session,
+                is_rationed,
+            )
+            .await
         {
             self.session.inbox.revisit_last_partition();
-            return Ok(NextCheck::NextTurn);
+            return Ok(NextCheck::AfterRefusal);
         }
         let wanted = log::ReadRequest {
             from,
@@ -382,16 +391,20 @@ impl<'a> RecordGatherer<'a> {
             bytes: limits.max_bytes,
             skips_aborted: rules.is_read_committed,
         };
-        let found = log::read_batches(cx, &lender.replica, led, wanted).await?;
+        let found = log::read_batches(cx, &share_partition.replica, led, wanted).await?;
         if from < led.log.log_start().get() {
             match found {
                 Some(_) => {
-                    downloads::forget_cache_misses(&cx.broker, &lender.group, lender.replica.key());
+                    downloads::forget_cache_misses(
+                        &cx.broker,
+                        &share_partition.group,
+                        share_partition.replica.key(),
+                    );
                 }
                 None => downloads::note_cache_miss(
                     &cx.broker,
-                    &lender.group,
-                    lender.replica.key(),
+                    &share_partition.group,
+                    share_partition.replica.key(),
                     from,
                 ),
             }
@@ -399,11 +412,11 @@ impl<'a> RecordGatherer<'a> {
         let Some(found) = found else {
             return Ok(NextCheck::Soon);
         };
-        if self.loans.is_empty() && !found.has_more && found.byte_count() < limits.min_bytes {
+        if self.reserved.is_empty() && !found.has_more && found.byte_count() < limits.min_bytes {
             self.deferred_bytes += found.byte_count();
             return Ok(NextCheck::Later);
         }
-        if !self.loans.is_empty() && found.byte_count() > limits.max_bytes {
+        if !self.reserved.is_empty() && found.byte_count() > limits.max_bytes {
             // Only the first batch of a response may exceed `max_bytes`. Leave this partition to the next fetch, which visits it first.
             self.session.inbox.revisit_last_partition();
             limits.max_bytes = 0;
@@ -417,7 +430,7 @@ impl<'a> RecordGatherer<'a> {
             has_records: limits.appetite.has_records || !is_rationed,
             ..limits.appetite
         };
-        let reserved = lender
+        let reserved = share_partition
             .update_and_request_save(|window, _| window.reserve(from, &extents, appetite, &rules));
         if let Some(reserved) = reserved.flatten() {
             let records = found.into_file_slice(&reserved.offsets);
@@ -425,15 +438,15 @@ impl<'a> RecordGatherer<'a> {
             limits.appetite.has_records = true;
             if reserved.is_rationed {
                 limits.appetite.records = 0;
-                self.is_last_delivery = lender.update_delivery_state(|window, _| {
+                self.is_last_delivery = share_partition.update_delivery_state(|window, _| {
                     window.is_last_delivery(reserved.revision, &rules)
                 }) == Some(true);
             }
             limits.max_bytes = limits.max_bytes.saturating_sub(records.len.into());
-            self.loans.insert(
+            self.reserved.insert(
                 key,
                 ReservedRecords {
-                    lender,
+                    share_partition,
                     reservation: Some(reserved.revision),
                     records,
                 },
@@ -451,7 +464,7 @@ impl<'a> RecordGatherer<'a> {
 impl Drop for RecordGatherer<'_> {
     fn drop(&mut self) {
         self.session
-            .with_turn_state(DeliveryTurnState::release_permission);
+            .with_permission_state(DeliveryPermissionState::release_permission);
         self.wake_next_fetch();
     }
 }

@@ -1,6 +1,6 @@
 //! Lists the partitions of a share session that may have records available. A fetch visits only the listed partitions.
 //!
-//! A partition that runs out of records is removed from the list, and the session joins that partition's wait queue (see `lender`).
+//! A partition that runs out of records is removed from the list, and the session joins that partition's wait queue (see `partition`).
 //! When records become available, the partition is added to the list again.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use std::task::{Poll, Waker};
 use ottla_platform::sync::Mutex;
 
 use super::TopicIdPartition;
-use super::lender::SharePartition;
+use super::partition::SharePartition;
 
 #[derive(Debug, Default)]
 pub(super) struct ReadyPartitionInbox(Mutex<State>);
@@ -30,11 +30,7 @@ struct State {
 
 impl ReadyPartitionInbox {
     /// Adds a partition to the list, and returns whether that woke a waiting fetch.
-    pub(super) fn add_partition_and_wake_fetch(
-        &self,
-        key: TopicIdPartition,
-        by: Weak<SharePartition>,
-    ) -> bool {
+    pub(super) fn mark_ready(&self, key: TopicIdPartition, by: Weak<SharePartition>) -> bool {
         let mut state = self.0.lock();
         state.listed.insert(key);
         state.has_news = true;
@@ -53,7 +49,7 @@ impl ReadyPartitionInbox {
 
     /// Clears the pending notification, and returns the number of partitions in the inbox. A share fetch calls this before each pass
     /// over those partitions.
-    pub(super) fn clear_wakeup_and_count_partitions(&self) -> usize {
+    pub(super) fn begin_pass(&self) -> usize {
         let mut state = self.0.lock();
         state.has_news = false;
         state.listed.len()
@@ -76,7 +72,7 @@ impl ReadyPartitionInbox {
     }
 
     /// Returns `Ready` if the share fetch has been notified since it began its latest pass over the partitions. Otherwise registers
-    /// `waker`. The notifications come from `add_partition_and_wake_fetch` and `wake_fetch`.
+    /// `waker`. The notifications come from `mark_ready` and `wake_fetch`.
     pub(super) fn poll_notified(&self, waker: &Waker) -> Poll<()> {
         let mut state = self.0.lock();
         if state.has_news {

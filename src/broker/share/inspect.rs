@@ -14,7 +14,7 @@ use ottla_wire::messages::inspect_share_partitions::{
     WantedPartition,
 };
 
-use super::lender::SharePartition;
+use super::partition::SharePartition;
 use super::{TopicIdPartition, downloads, log, problems};
 use crate::context::Context;
 use crate::partitions::{self, TopicNameOrId};
@@ -138,25 +138,25 @@ async fn inspect_local_partition(
     )
     .await?;
     let mut answer = InspectedPartition::default();
-    if let Some(lender) = cx.broker.shares.find_share_partition(group, replica.key()) {
-        if was_reset && let Some(revision) = lender.request_save_even_if_unchanged() {
-            // This save is meant to fail. The group's offsets were reset, so the coordinator rejects it, and the rejection makes the
+    if let Some(share_partition) = cx.broker.shares.find_share_partition(group, replica.key()) {
+        if was_reset && let Some(revision) = share_partition.request_save_even_if_unchanged() {
+            // This save is meant to fail. The group's offsets were reset, so the coordinator refuses it, and the refusal makes the
             // background task drop the obsolete delivery state.
-            let _ = lender
+            let _ = share_partition
                 .await_save(revision, clock::mono().saturating_add(ANSWER_TIMEOUT))
                 .await;
         }
-        answer.lent = lender
+        answer.lent = share_partition
             .update_delivery_state(|window, _| window.lent_count())
             .unwrap_or(0);
-        answer.trouble = lender
+        answer.trouble = share_partition
             .dead_letter_error
             .lock()
             .as_ref()
             .map(|reason| problems::dead_letter_failure_message(reason).into());
         if wanted.has_work {
             // Wake the partition's background task, because the group's settings may have changed.
-            lender.work.notify_one();
+            share_partition.driver_wakeup.notify_one();
         }
     } else if wanted.has_work && !is_mirrored_or_read_only(cx, wanted) {
         SharePartition::attach_session(cx, group, &replica).detach_session();
@@ -168,8 +168,7 @@ async fn inspect_local_partition(
         downloads::forget_cache_misses(&cx.broker, group, replica.key());
     } else if answer.trouble.is_none() {
         answer.trouble =
-            downloads::retry_and_describe_overdue_download(&cx.broker, group, &replica, &led)
-                .map(Into::into);
+            downloads::check_overdue_download(&cx.broker, group, &replica, &led).map(Into::into);
     }
     Ok(answer)
 }

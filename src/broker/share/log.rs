@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::reply::FileSlice;
 use crate::{Broker, ToErrorCode as _};
 
-/// The most batches in one read. This limit and `BYTES_PER_READ_MAX` bound how long a read occupies a data thread.
+/// The most batches in one read. This limit and `BYTES_PER_READ_MAX` bound how long a read occupies a data core.
 const BATCHES_PER_READ_MAX: usize = 2000;
 const BYTES_PER_READ_MAX: u64 = 8 << 20;
 /// If compaction has removed records from a batch, the broker must parse the batch to learn which offsets remain. To limit that work, a
@@ -207,7 +207,7 @@ pub(super) async fn read_batches(
         Some(found) => found,
         None => {
             cx.broker
-                .cold_reads
+                .disk_reads
                 .run(move || read_blocking(&log, wanted))
                 .await
         }

@@ -42,7 +42,7 @@ pub(super) fn coordinated_groups_with_overrides<'a>(
 pub(crate) fn dead_letter_write_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let failing: BTreeMap<_, _> = broker
         .shares
-        .lenders
+        .share_partitions
         .lock()
         .values()
         .filter_map(|it| {

@@ -16,9 +16,9 @@ use ottla_telemetry::holdings::{Hold, Holder, Kind, Size};
 use ottla_wire::error_code::ErrorCode;
 
 use super::inbox::ReadyPartitionInbox;
-use super::lender::SharePartition;
-use super::turns::{
-    DeliveryPermissionRequest, DeliveryTurnState, LockedRecordsKind, PermissionAnswer,
+use super::partition::SharePartition;
+use super::permission::{
+    DeliveryPermissionRequest, DeliveryPermissionState, LockedRecordsKind, PermissionAnswer,
 };
 use super::{Refusal, TopicIdPartition};
 use crate::context::Context;
@@ -59,10 +59,10 @@ struct State {
     fetched: BTreeSet<TopicIdPartition>,
     /// The delivery state of each partition that the session uses. An entry stays when the member stops fetching the partition, because
     /// the member may still have records locked there.
-    lenders: BTreeMap<TopicIdPartition, Arc<SharePartition>>,
+    share_partitions: BTreeMap<TopicIdPartition, Arc<SharePartition>>,
     /// The partitions in which the member may have records locked.
-    borrowed: BTreeSet<TopicIdPartition>,
-    turns: DeliveryTurnState,
+    with_locks: BTreeSet<TopicIdPartition>,
+    permission: DeliveryPermissionState,
     /// The charge for the session's memory against `client.state.max.bytes`. `None` once the session has ended.
     hold: Option<Hold>,
 }
@@ -71,9 +71,9 @@ impl State {
     /// Returns what the member has locked: nothing, ordinary records, or one record that had to be delivered alone (`LoneRecord`).
     /// Checking the first partition with locks is enough, because a member that holds a lone record holds no other records.
     fn locked_records_kind(&mut self, member: &MemberId) -> LockedRecordsKind {
-        while let Some(key) = self.borrowed.first().copied() {
-            let is_alone = self.lenders.get(&key).and_then(|lender| {
-                lender.read_delivery_state(|window, rules| {
+        while let Some(key) = self.with_locks.first().copied() {
+            let is_alone = self.share_partitions.get(&key).and_then(|share_partition| {
+                share_partition.read_delivery_state(|window, rules| {
                     window
                         .has_lent_to(member)
                         .then(|| window.isolates(member, rules))
@@ -82,7 +82,7 @@ impl State {
             match is_alone.flatten() {
                 Some(true) => return LockedRecordsKind::LoneRecord,
                 Some(false) => return LockedRecordsKind::Records,
-                None => self.borrowed.remove(&key),
+                None => self.with_locks.remove(&key),
             };
         }
         LockedRecordsKind::Nothing
@@ -107,7 +107,7 @@ impl Session {
         let all = &cx.broker.shares.sessions;
         let holder = cx.memory_account();
         let mut sessions = all.lock();
-        let lenders = if let Some(previous) = sessions.get(&name) {
+        let share_partitions = if let Some(previous) = sessions.get(&name) {
             previous.end_without_releasing_records()
         } else {
             let max = cx.broker.config.group.share.sessions_max;
@@ -117,8 +117,8 @@ impl Session {
         let (group, member) = name.clone();
         let state = Mutex::new(State {
             epoch: Some(1),
-            borrowed: lenders.keys().copied().collect_tree(),
-            lenders,
+            with_locks: share_partitions.keys().copied().collect_tree(),
+            share_partitions,
             hold: Some(holder.hold(Kind::Sessions, Size::one(MEMORY_BYTES_PER_SESSION))),
             ..State::default()
         });
@@ -133,9 +133,9 @@ impl Session {
         });
         sessions.insert(name, session.clone());
         drop(sessions);
-        let mut leases = cx.connection.learned.share_sessions.borrow_mut();
-        leases.retain(|lease| lease.0.strong_count() > 0);
-        leases.push(Arc::new(CloseSessionOnDrop(Arc::downgrade(&session))));
+        let mut close_guards = cx.connection.learned.share_sessions.borrow_mut();
+        close_guards.retain(|guard| guard.0.strong_count() > 0);
+        close_guards.push(Arc::new(CloseSessionOnDrop(Arc::downgrade(&session))));
         Ok(session)
     }
 
@@ -171,16 +171,16 @@ impl Session {
         let mut state = self.state.lock();
         let added: Vec<_> = named.filter(|key| state.fetched.insert(*key)).collect();
         for key in &added {
-            self.inbox.add_partition_and_wake_fetch(*key, Weak::new());
-            if let Some(lender) = state.lenders.get(key) {
-                lender.request_save_even_if_unchanged();
+            self.inbox.mark_ready(*key, Weak::new());
+            if let Some(share_partition) = state.share_partitions.get(key) {
+                share_partition.request_save_even_if_unchanged();
             }
         }
         for key in forgotten {
             state.fetched.remove(&key);
             self.inbox.remove_partition(key);
         }
-        if state.fetched.len().max(state.lenders.len()) > max {
+        if state.fetched.len().max(state.share_partitions.len()) > max {
             drop(state);
             self.close();
             let message = "The share session was closed because it names too many partitions that do not exist.";
@@ -198,7 +198,7 @@ impl Session {
             .is_some_and(|before| before != rules)
         {
             for key in &state.fetched {
-                self.inbox.add_partition_and_wake_fetch(*key, Weak::new());
+                self.inbox.mark_ready(*key, Weak::new());
             }
         }
         Ok(added)
@@ -214,19 +214,20 @@ impl Session {
                 sessions.remove(&name);
             }
         }
-        for lender in self.end_without_releasing_records().into_values() {
-            lender.update_and_request_save(|window, rules| window.release(&self.member, rules));
-            lender.detach_session();
+        for share_partition in self.end_without_releasing_records().into_values() {
+            share_partition
+                .update_and_request_save(|window, rules| window.release(&self.member, rules));
+            share_partition.detach_session();
         }
     }
 
     fn end_without_releasing_records(&self) -> BTreeMap<TopicIdPartition, Arc<SharePartition>> {
         let state = std::mem::take(&mut *self.state.lock());
-        for lender in state.lenders.values() {
-            lender.dequeue_session(&self.inbox);
+        for share_partition in state.share_partitions.values() {
+            share_partition.dequeue_session(&self.inbox);
         }
         self.inbox.wake_fetch();
-        state.lenders
+        state.share_partitions
     }
 
     /// How long the group's acquisition locks last, in milliseconds, as reported to the client.
@@ -268,7 +269,7 @@ impl Session {
         state.epoch?;
         Some(
             state
-                .lenders
+                .share_partitions
                 .entry(key)
                 .or_insert_with(|| SharePartition::attach_session(cx, &self.group, replica))
                 .clone(),
@@ -277,14 +278,14 @@ impl Session {
 
     /// Does nothing if the session is not attached to the partition.
     pub(super) fn detach_from_partition(&self, key: TopicIdPartition) {
-        if let Some(lender) = self.state.lock().lenders.remove(&key) {
-            lender.dequeue_session(&self.inbox);
-            lender.detach_session();
+        if let Some(share_partition) = self.state.lock().share_partitions.remove(&key) {
+            share_partition.dequeue_session(&self.inbox);
+            share_partition.detach_session();
         }
     }
 
     pub(super) fn note_locked_records(&self, key: TopicIdPartition) {
-        self.state.lock().borrowed.insert(key);
+        self.state.lock().with_locks.insert(key);
     }
 
     /// Which kind of records the member has locked on this broker: none, ordinary records, or a record that had to be delivered alone.
@@ -292,17 +293,20 @@ impl Session {
         self.state.lock().locked_records_kind(&self.member)
     }
 
-    pub(super) fn with_turn_state<T>(&self, act: impl FnOnce(&mut DeliveryTurnState) -> T) -> T {
-        act(&mut self.state.lock().turns)
+    pub(super) fn with_permission_state<T>(
+        &self,
+        act: impl FnOnce(&mut DeliveryPermissionState) -> T,
+    ) -> T {
+        act(&mut self.state.lock().permission)
     }
 
-    /// Handles `bid`, in which another broker asks for permission to deliver records to this session's member. Returns `true` if the
+    /// Handles `request`, in which another broker asks for permission to deliver records to this session's member. Returns `true` if the
     /// permission is refused, so that the other broker must wait.
-    pub(super) fn answer_whether_peer_must_wait(&self, bid: DeliveryPermissionRequest) -> bool {
+    pub(super) fn answer_whether_peer_must_wait(&self, request: DeliveryPermissionRequest) -> bool {
         let mut state = self.state.lock();
         let holding = state.locked_records_kind(&self.member);
-        let answer = state.turns.answer_permission_request(bid, holding);
-        if answer == PermissionAnswer::Outbid {
+        let answer = state.permission.answer_permission_request(request, holding);
+        if answer == PermissionAnswer::Outranked {
             self.inbox.wake_fetch();
         }
         answer != PermissionAnswer::Agreed

@@ -67,5 +67,5 @@ async fn notify_leaders_of_pending_work(broker: &Arc<Broker>, group: GroupId) ->
         let cx = Context::for_internal_request(own, core, ApiKey::InspectSharePartitions);
         inspect::ask_leaders_for_partition_state(&cx, &group, keys, false, &|_| true).await;
     };
-    broker.aside.run_job(work).await
+    broker.long_requests.run_job(work).await
 }

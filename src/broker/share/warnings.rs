@@ -10,7 +10,7 @@ use ottla_security::shortened;
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 
-use super::lender::SharePartition;
+use super::partition::SharePartition;
 use crate::Broker;
 
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
@@ -31,12 +31,12 @@ pub(super) struct RecentWarnings {
 
 /// Limits warnings to one per `kind` and share group in each `WARNING_INTERVAL`. If the caller may log its warning, returns the
 /// names of the group and the partition for the message. Otherwise, returns `None`.
-fn rate_limit_warning_and_get_names(
+fn admit_warning(
     broker: &Broker,
-    lender: &SharePartition,
+    share_partition: &SharePartition,
     kind: WarningKind,
 ) -> Option<(String, String)> {
-    let (mut recent, now) = (broker.shares.warned.lock(), clock::mono());
+    let (mut recent, now) = (broker.shares.recent_warnings.lock(), clock::mono());
     if recent
         .since
         .is_none_or(|since| now.since(since) >= WARNING_INTERVAL)
@@ -44,29 +44,32 @@ fn rate_limit_warning_and_get_names(
         recent.since = Some(now);
         recent.logged.clear();
     }
-    let (topic, index) = (lender.replica.topic(), lender.replica.key().partition.get());
+    let (topic, index) = (
+        share_partition.replica.topic(),
+        share_partition.replica.key().partition.get(),
+    );
     let names = || {
         (
-            shortened(lender.group.as_str()).to_owned(),
+            shortened(share_partition.group.as_str()).to_owned(),
             format!("{topic}-{index}"),
         )
     };
     recent
         .logged
-        .insert((lender.group.clone(), kind))
+        .insert((share_partition.group.clone(), kind))
         .then(names)
 }
 
 pub(super) fn warn_of_expired_lock(
     broker: &Broker,
-    lender: &SharePartition,
+    share_partition: &SharePartition,
     member: &MemberId,
     offset: i64,
 ) {
     if let Some((group, partition)) =
-        rate_limit_warning_and_get_names(broker, lender, WarningKind::LockExpired)
+        admit_warning(broker, share_partition, WarningKind::LockExpired)
     {
-        let name = (lender.group.clone(), member.clone());
+        let name = (share_partition.group.clone(), member.clone());
         let session = broker.shares.sessions.lock().get(&name).cloned();
         tracing::warn!(
             group,
@@ -83,11 +86,11 @@ pub(super) fn warn_of_expired_lock(
 
 pub(super) fn warn_of_dropped_record(
     broker: &Broker,
-    lender: &SharePartition,
+    share_partition: &SharePartition,
     first: &DeadLetters,
 ) {
     if let Some((group, partition)) =
-        rate_limit_warning_and_get_names(broker, lender, WarningKind::RecordDropped)
+        admit_warning(broker, share_partition, WarningKind::RecordDropped)
     {
         let reason = match first.cause {
             Cause::Rejected => "a member rejected the record",
@@ -106,11 +109,11 @@ pub(super) fn warn_of_dropped_record(
 
 pub(super) fn warn_of_incomplete_dead_letter(
     broker: &Broker,
-    lender: &SharePartition,
+    share_partition: &SharePartition,
     offset: i64,
 ) {
     if let Some((group, partition)) =
-        rate_limit_warning_and_get_names(broker, lender, WarningKind::LetterIncomplete)
+        admit_warning(broker, share_partition, WarningKind::LetterIncomplete)
     {
         tracing::warn!(
             group,

@@ -44,14 +44,14 @@ impl Broker {
     /// Returns `None` on a timeout or another failure, for example if a coordinator moves, or if another call is already queued.
     pub async fn hold_markers(&self) -> Option<HeldMarkers> {
         let (hold, held) = oneshot::channel();
-        self.marker_holds.get()?.try_send(hold).ok()?;
+        self.marker_pauses.get()?.try_send(hold).ok()?;
         held.await.ok()
     }
 }
 
 /// Pauses transaction markers for a backup. First writes the markers that are pending. If that succeeds in time, sends a `HeldMarkers`
 /// guard through `hold`, and waits until the guard is dropped or expires. The caller must not start to send other markers meanwhile.
-pub(super) async fn drain_and_pause_marker_writes(
+pub(super) async fn pause_marker_writes(
     broker: &Arc<Broker>,
     hold: MarkerPauseRequest,
     jobs: &mut mpsc::UnboundedReceiver<Job<TransactionMachine>>,

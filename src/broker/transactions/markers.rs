@@ -27,7 +27,7 @@ use crate::wait::{PendingResults, outcome_or_timeout};
 /// How long the replication of a marker may take. After a timeout, the transaction's coordinator sends the marker again.
 const MARKER_REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The state of a marker's write to one partition: rejected, submitted to the replica, or submitted to the group coordinator.
+/// The state of a marker's write to one partition: refused, submitted to the replica, or submitted to the group coordinator.
 enum MarkerWriteState {
     Refused(ErrorCode),
     InLog(Arc<Replica>),

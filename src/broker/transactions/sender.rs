@@ -42,13 +42,13 @@ pub async fn send_markers(broker: Arc<Broker>) {
         return;
     };
     let (sender, mut holds) = tokio::sync::mpsc::channel(1);
-    broker.marker_holds.get_or_init(|| sender);
+    broker.marker_pauses.get_or_init(|| sender);
     let mut running = JoinSet::new();
     loop {
         tokio::select! {
             biased;
             Some(_) = running.join_next() => {}
-            Some(hold) = holds.recv() => super::hold::drain_and_pause_marker_writes(&broker, hold, &mut jobs, &mut running).await,
+            Some(hold) = holds.recv() => super::hold::pause_marker_writes(&broker, hold, &mut jobs, &mut running).await,
             job = jobs.recv() => {
                 let Some(job) = job else { return };
                 running.spawn_local(complete_transaction(broker.clone(), job));
@@ -76,7 +76,7 @@ pub(super) async fn complete_transaction(
     let (mut left, before) = (all.clone(), broker.metadata.image());
     // If a partition returns one of these errors, it needs no marker:
     // - `InvalidProducerEpoch`: a later coordinator has already completed this transaction.
-    // - `PolicyViolation`: the partition is mirrored, so it has rejected the transaction's records too.
+    // - `PolicyViolation`: the partition is mirrored, so it has refused the transaction's records too.
     let ended = &[ErrorCode::InvalidProducerEpoch, ErrorCode::PolicyViolation];
     let (mut backoff, mut warned) = (RESEND_BACKOFF, clock::mono());
     let mut reporter = broker.problem_list().reporter();

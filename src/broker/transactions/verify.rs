@@ -4,7 +4,7 @@
 //! client has added the partition, and can be disabled.
 //!
 //! The transaction may end while the check is running. The leader therefore notes its log end offset before the check, and the log
-//! rejects the write if a commit or abort marker for the producer was appended after that point.
+//! refuses the write if a commit or abort marker for the producer was appended after that point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub(crate) enum VerificationError {
     Concurrent,
     /// The client has not added the partition to the transaction.
     NotAdded,
-    /// The coordinator rejected the request, usually because the producer's id or epoch is not the current one.
+    /// The coordinator refused the request, usually because the producer's id or epoch is not the current one.
     Refused(ErrorCode),
 }
 

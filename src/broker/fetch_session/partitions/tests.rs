@@ -47,9 +47,12 @@ fn a_full_request_skips_idle_partitions_whose_parameters_are_unchanged() {
     assert_eq!(serve_fetch_without_records(&mut partitions), [3, 0]);
     let named = partitions
         .partitions_of_last_full_request()
-        .map(|(_, key, told)| (key.partition, told));
-    let told = result_without_records().offsets;
-    assert_eq!(named.collect::<Vec<_>>(), [(2, told), (3, told), (0, told)]);
+        .map(|(_, key, last_sent)| (key.partition, last_sent));
+    let last_sent = result_without_records().offsets;
+    assert_eq!(
+        named.collect::<Vec<_>>(),
+        [(2, last_sent), (3, last_sent), (0, last_sent)]
+    );
     assert_eq!(partitions.count(), 3);
 }
 

@@ -19,7 +19,7 @@ use ottla_wire::messages::fetch::{
 use ottla_wire::records::{ExternalRange, Records};
 
 use super::read::{FetchResults, PartitionRead};
-use super::{AdmittedFetch, PartitionToRead, SessionMode, lock_and_resize_session_cache};
+use super::{AdmittedFetch, PartitionToRead, SessionMode, lock_session_cache};
 use crate::context::Context;
 use crate::fetch_session::{Offsets, PartitionKey, TopicKey};
 use crate::partitions;
@@ -34,7 +34,7 @@ pub(super) fn refuse(cx: &Context, error_code: ErrorCode) -> Reply {
 }
 
 /// Encodes the response, and records in the session which offsets were sent to the client.
-pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, reading: FetchResults) -> Reply {
+pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, results: FetchResults) -> Reply {
     let session_id = match admitted.mode {
         SessionMode::Sessionless => 0,
         SessionMode::WantsSession => create_session(cx, admitted),
@@ -44,7 +44,7 @@ pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, reading: FetchResul
         return refuse(cx, ErrorCode::InvalidFetchSessionEpoch);
     };
     let viewpoint = &admitted.fetch.viewpoint;
-    for (target, read) in admitted.targets.iter().zip(&reading.partitions) {
+    for (target, read) in admitted.targets.iter().zip(&results.partitions) {
         record_traffic(target, read, viewpoint.follower.is_some());
     }
     let partition_count = match admitted.mode {
@@ -56,29 +56,29 @@ pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, reading: FetchResul
         is_read_committed: viewpoint.is_read_committed,
         ..ResponseParts::default()
     };
-    session.end_turn(reading.bytes);
+    session.end_turn(results.bytes);
     let partitions = &mut session.partitions;
     if admitted.mode == SessionMode::Incremental {
-        for (target, read) in admitted.targets.iter().zip(reading.partitions) {
+        for (target, read) in admitted.targets.iter().zip(results.partitions) {
             if partitions.learn(target.place, &read.answer()) {
                 parts.add_read(cx, target, read);
             }
         }
     } else {
-        for (target, read) in admitted.targets.iter().zip(&reading.partitions) {
+        for (target, read) in admitted.targets.iter().zip(&results.partitions) {
             partitions.learn(target.place, &read.answer());
         }
         // A full response lists all requested partitions, but only those in `targets` were read. Both lists are in request order, so one
         // pass can merge them.
         let mut awake = admitted.targets.iter().peekable();
-        let mut reads = reading.partitions.into_iter();
-        for (place, key, told) in partitions.partitions_of_last_full_request() {
+        let mut reads = results.partitions.into_iter();
+        for (place, key, last_sent) in partitions.partitions_of_last_full_request() {
             if let Some(target) = awake.next_if(|target| target.place == place)
                 && let Some(read) = reads.next()
             {
                 parts.add_read(cx, target, read);
             } else {
-                parts.add_unchanged(key, told);
+                parts.add_unchanged(key, last_sent);
             }
         }
     }
@@ -121,13 +121,13 @@ impl<'a> ResponseParts<'a> {
     }
 
     /// Adds a partition that the fetch has skipped.
-    fn add_unchanged(&mut self, key: &'a PartitionKey, told: Offsets) {
+    fn add_unchanged(&mut self, key: &'a PartitionKey, last_sent: Offsets) {
         self.enter_topic(&key.topic);
         self.partitions.push(PartitionData {
             partition_index: key.partition,
-            high_watermark: told.high_watermark,
-            last_stable_offset: told.last_stable_offset,
-            log_start_offset: told.log_start_offset,
+            high_watermark: last_sent.high_watermark,
+            last_stable_offset: last_sent.last_stable_offset,
+            log_start_offset: last_sent.log_start_offset,
             aborted_transactions: self.is_read_committed.then(Vec::new),
             records: Some(Records::Slice(&[])),
             ..PartitionData::default()
@@ -146,8 +146,7 @@ impl<'a> ResponseParts<'a> {
         if let Some(id) = target.topic
             && is_leader_change_error(data.error_code)
         {
-            data.current_leader =
-                find_leader_and_add_endpoint(cx, (id, key.partition), &mut self.leaders);
+            data.current_leader = hint_at_leader(cx, id, key.partition, &mut self.leaders);
         }
         self.enter_topic(&key.topic);
         self.partitions.push(data);
@@ -193,7 +192,7 @@ fn record_traffic(target: &PartitionToRead, read: &PartitionRead, is_follower: b
 fn create_session(cx: &Context, admitted: &AdmittedFetch) -> i32 {
     let (ask, visit) = (&admitted.fetch.session, &admitted.visit);
     let holder = (!ask.is_follower).then(|| cx.memory_account());
-    let id = lock_and_resize_session_cache(cx).create_within_client_memory_limit(
+    let id = lock_session_cache(cx).create_within_client_memory_limit(
         holder.as_ref(),
         clock::mono(),
         ask,
@@ -274,9 +273,11 @@ fn is_leader_change_error(code: ErrorCode) -> bool {
     )
 }
 
-fn find_leader_and_add_endpoint(
+/// Returns the partition's current leader, and adds that leader's endpoint, if known, to `leaders`.
+fn hint_at_leader(
     cx: &Context,
-    (topic, partition): (TopicId, i32),
+    topic: TopicId,
+    partition: i32,
     leaders: &mut BTreeMap<i32, NodeEndpoint<'static>>,
 ) -> LeaderIdAndEpoch {
     let image = &**cx.broker.metadata.load();

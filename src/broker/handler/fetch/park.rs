@@ -17,7 +17,7 @@ use ottla_wire::error_code::ErrorCode;
 
 use super::answer::{answer, refuse};
 use super::read::FetchResults;
-use super::{AdmittedFetch, read_then_answer_or_wait, steps};
+use super::{AdmittedFetch, serve_now, steps};
 use crate::authorize::has_authorizer;
 use crate::context::Context;
 use crate::purgatory::PurgatorySlot;
@@ -27,7 +27,7 @@ use crate::reply::Reply;
 const LOG_OPEN_WAIT_MIN: Duration = Duration::from_secs(2);
 
 /// Serves a fetch from a follower that has several fetches in flight. First waits until the earlier fetches are answered, and until the
-/// limit on bytes in flight allows another response. Rejects the fetch if, during the wait, a newer fetch replaces it, the session
+/// limit on bytes in flight allows another response. Refuses the fetch if, during the wait, a newer fetch replaces it, the session
 /// closes, or the broker stops.
 pub(super) async fn serve_after_earlier_fetches(cx: Context, mut admitted: AdmittedFetch) -> Reply {
     admitted.targets = Vec::new();
@@ -43,26 +43,26 @@ pub(super) async fn serve_after_earlier_fetches(cx: Context, mut admitted: Admit
         session.partitions.gather();
     }
     admitted.select_partitions_to_read(&cx);
-    read_then_answer_or_wait(cx, admitted)
+    serve_now(cx, admitted)
 }
 
 /// Waits until the fetch has enough records, has another reason to respond, or times out. Then responds. `first` is the result of the read
 /// before the wait.
-pub(super) async fn wait_for_records_then_answer(
+pub(super) async fn answer_when_ready(
     cx: Context,
     mut admitted: AdmittedFetch,
     first: FetchResults,
     mut place: PurgatorySlot,
 ) -> Reply {
     let start = clock::mono();
-    let mut reading = first;
+    let mut results = first;
     let mut must_look = admitted.is_partition_selection_outdated();
     loop {
         if must_look {
-            reading = read_again(&cx, &mut admitted).await;
+            results = read_again(&cx, &mut admitted).await;
         }
-        must_look = !reading.should_respond_now(&admitted.fetch)
-            && sleep_until_change(&cx, &admitted, &reading, &mut place, start).await;
+        must_look = !results.should_respond_now(&admitted.fetch)
+            && sleep_until_change(&cx, &admitted, &results, &mut place, start).await;
         if !must_look {
             break;
         }
@@ -70,9 +70,9 @@ pub(super) async fn wait_for_records_then_answer(
     drop(place);
     if has_authorizer(&cx) && cx.broker.metadata.load().version() != admitted.metadata_version {
         admitted.select_partitions_to_read(&cx);
-        reading = steps::read_all_partitions(&cx, &mut admitted).await;
+        results = steps::read_all_partitions(&cx, &mut admitted).await;
     }
-    answer(&cx, &admitted, reading)
+    answer(&cx, &admitted, results)
 }
 
 /// Sleeps until the partitions should be read again, and then returns `true`. Returns `false` without sleeping if the fetch must respond
@@ -80,14 +80,14 @@ pub(super) async fn wait_for_records_then_answer(
 async fn sleep_until_change(
     cx: &Context,
     admitted: &AdmittedFetch,
-    reading: &FetchResults,
+    results: &FetchResults,
     place: &mut PurgatorySlot,
     start: MonoMillis,
 ) -> bool {
     let fetch = &admitted.fetch;
     let mut until = start.saturating_add(fetch.max_wait);
-    let mut missing = fetch.min_bytes.saturating_sub(reading.bytes);
-    if reading.waits_for_log_to_open(fetch) {
+    let mut missing = fetch.min_bytes.saturating_sub(results.bytes);
+    if results.waits_for_log_to_open(fetch) {
         until = until.max(start.saturating_add(LOG_OPEN_WAIT_MIN));
         missing = 1;
     }
@@ -106,13 +106,13 @@ async fn sleep_until_change(
             Some(Poll::Ready(())) => task.waker().wake_by_ref(),
             Some(Poll::Pending) => {}
         }
-        if reading
+        if results
             .download_count_at_miss
             .is_some_and(|seen| cx.broker.remote.poll_wakeup(seen, task.waker()).is_ready())
         {
             task.waker().wake_by_ref();
         }
-        let next = if reading.is_opening {
+        let next = if results.is_opening {
             // Poll while a log is opening, because a failure to open it does not wake the fetch.
             now.saturating_add(OPEN_PAUSE).min(until)
         } else {
@@ -136,8 +136,8 @@ async fn read_again(cx: &Context, admitted: &mut AdmittedFetch) -> FetchResults 
     if has_woken || admitted.is_partition_selection_outdated() {
         admitted.select_partitions_to_read(cx);
     }
-    let mut reading = steps::read_all_partitions(cx, admitted).await;
+    let mut results = steps::read_all_partitions(cx, admitted).await;
     // Stop waiting if a partition became unknown or unauthorized during the wait.
-    reading.is_urgent |= unknown(admitted) > unknown_before;
-    reading
+    results.is_urgent |= unknown(admitted) > unknown_before;
+    results
 }

@@ -1,6 +1,6 @@
 //! Reads the partitions of a fetch, and reports a follower's progress to the leader replicas.
 //!
-//! Each partition is read from a single immutable snapshot, so its offsets and its records are consistent.
+//! Each partition is read from a single immutable view, so its offsets and its records are consistent.
 
 mod tiered;
 
@@ -42,9 +42,9 @@ pub struct PartitionRead {
     pub(super) is_deferred: bool,
 }
 
-/// A snapshot of a partition's log and offsets, on either the leader or a follower.
+/// A view of a partition's log and offsets, on either the leader or a follower.
 #[derive(Debug)]
-struct PartitionSnapshot<'v> {
+struct PartitionView<'v> {
     leader_epoch: LeaderEpoch,
     high_watermark: Offset,
     last_stable_offset: Offset,
@@ -52,7 +52,7 @@ struct PartitionSnapshot<'v> {
     led: Option<&'v Led>,
 }
 
-impl<'v> From<&'v Led> for PartitionSnapshot<'v> {
+impl<'v> From<&'v Led> for PartitionView<'v> {
     fn from(led: &'v Led) -> Self {
         Self {
             leader_epoch: led.state.leader_epoch,
@@ -64,7 +64,7 @@ impl<'v> From<&'v Led> for PartitionSnapshot<'v> {
     }
 }
 
-impl<'v> From<&'v Followed> for PartitionSnapshot<'v> {
+impl<'v> From<&'v Followed> for PartitionView<'v> {
     fn from(followed: &'v Followed) -> Self {
         Self {
             leader_epoch: followed.leader_epoch,
@@ -202,11 +202,11 @@ impl PartitionRead {
         }
     }
 
-    fn without_records_from_snapshot(moment: &PartitionSnapshot<'_>) -> Self {
+    fn without_records_from_view(view: &PartitionView<'_>) -> Self {
         Self::without_records(Offsets {
-            high_watermark: moment.high_watermark.get(),
-            last_stable_offset: moment.last_stable_offset.get(),
-            log_start_offset: moment.log.log_start().get(),
+            high_watermark: view.high_watermark.get(),
+            last_stable_offset: view.last_stable_offset.get(),
+            log_start_offset: view.log.log_start().get(),
         })
     }
 
@@ -242,8 +242,8 @@ fn has_log_opening_error(read: &PartitionRead) -> bool {
 pub(super) fn read_partition(
     target: &PartitionToRead,
     admitted: &AdmittedFetch,
-    reading: &mut FetchResults,
-    look: LogReadFn,
+    results: &mut FetchResults,
+    read_log: LogReadFn,
 ) -> PartitionRead {
     let fetch = &admitted.fetch;
     let replica = match &target.replica {
@@ -253,15 +253,15 @@ pub(super) fn read_partition(
     let reader = Reader {
         is_follower: fetch.viewpoint.follower.is_some(),
         is_read_committed: fetch.viewpoint.is_read_committed,
-        bytes_left: fetch.max_bytes.saturating_sub(reading.bytes),
+        bytes_left: fetch.max_bytes.saturating_sub(results.bytes),
         // The first batch of a response is returned even if it exceeds the size limits.
-        is_one_batch_due: reading.bytes == 0,
+        is_one_batch_due: results.bytes == 0,
     };
     let ask = target.ask.advanced_past_sent_records();
-    let mut read_tiers = |moment: PartitionSnapshot<'_>| {
+    let mut read_tiers = |view: PartitionView<'_>| {
         let read = match &admitted.remote {
-            Some(remote) => tiered::read((remote, replica), &moment, &ask, (reader, look), reading),
-            None => read_from_snapshot(&moment, &ask, reader, look),
+            Some(remote) => tiered::read(remote, replica, &view, &ask, reader, read_log, results),
+            None => read_from_view(&view, &ask, reader, read_log),
         };
         read.unwrap_or_else(PartitionRead::error)
     };
@@ -290,41 +290,46 @@ pub(super) fn read_partition(
         View::Followed(_) => PartitionRead::error(ErrorCode::NotLeaderOrFollower),
         View::Closed => {
             replica.ask_open();
-            reading.is_opening = true;
+            results.is_opening = true;
             PartitionRead::error(LOG_OPENING_ERROR)
         }
     }
 }
 
-/// Reads a partition that this broker leads. The offsets and the records all come from the snapshot `led`, so they are consistent.
+/// Reads a partition that this broker leads. The offsets and the records all come from the view `led`, so they are consistent.
 ///
 /// # Errors
 /// Returns the error code for this partition in the fetch response.
 pub fn read_led(led: &Led, ask: &PartitionAsk, reader: Reader) -> Result<PartitionRead, ErrorCode> {
-    let look: LogReadFn = |log, offset, limits| log.read(offset, limits).map(Some);
-    read_from_snapshot(&led.into(), &ask.advanced_past_sent_records(), reader, look)
+    let read_log: LogReadFn = |log, offset, limits| log.read(offset, limits).map(Some);
+    read_from_view(
+        &led.into(),
+        &ask.advanced_past_sent_records(),
+        reader,
+        read_log,
+    )
 }
 
-fn read_from_snapshot(
-    moment: &PartitionSnapshot<'_>,
+fn read_from_view(
+    view: &PartitionView<'_>,
     ask: &PartitionAsk,
     reader: Reader,
-    look: LogReadFn,
+    read_log: LogReadFn,
 ) -> Result<PartitionRead, ErrorCode> {
-    check_leader_epoch(moment.leader_epoch, ask.current_leader_epoch)?;
-    let mut read = PartitionRead::without_records_from_snapshot(moment);
-    let log = moment.log;
+    check_leader_epoch(view.leader_epoch, ask.current_leader_epoch)?;
+    let mut read = PartitionRead::without_records_from_view(view);
+    let log = view.log;
     let offset = Offset::from_wire(ask.fetch_offset).ok_or(ErrorCode::OffsetOutOfRange)?;
     if offset < log.log_start() {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    if let Some(diverging_epoch) = find_divergence(moment, offset, ask.last_fetched_epoch)? {
+    if let Some(diverging_epoch) = find_divergence(view, offset, ask.last_fetched_epoch)? {
         return Ok(PartitionRead {
             diverging_epoch,
             ..read
         });
     }
-    read.must_send_log_start = reader.is_follower && follower_has_unverifiable_records(moment, ask);
+    read.must_send_log_start = reader.is_follower && follower_has_unverifiable_records(view, ask);
     let limits = ReadLimits {
         bytes_max: u64::try_from(ask.max_bytes)
             .unwrap_or(0)
@@ -332,14 +337,14 @@ fn read_from_snapshot(
         upper_bound: if reader.is_follower {
             log.log_end()
         } else if reader.is_read_committed {
-            moment.last_stable_offset
+            view.last_stable_offset
         } else {
-            moment.high_watermark
+            view.high_watermark
         },
         is_one_batch_due: reader.is_one_batch_due,
     };
     read.is_at_end = offset >= limits.upper_bound;
-    let found = look(log, offset, limits).and_then(|range| {
+    let found = read_log(log, offset, limits).and_then(|range| {
         let Some(range) = range else {
             return Ok(None);
         };
@@ -434,25 +439,25 @@ pub fn progress_of(
 ///
 /// The leader cannot check such records for divergence, because it has deleted its epoch history below that offset. It therefore does
 /// not accept the follower's fetch offset as an acknowledgement until the follower has deleted them.
-fn follower_has_unverifiable_records(moment: &PartitionSnapshot<'_>, ask: &PartitionAsk) -> bool {
-    ask.fetch_offset == moment.log.log_start().get()
+fn follower_has_unverifiable_records(view: &PartitionView<'_>, ask: &PartitionAsk) -> bool {
+    ask.fetch_offset == view.log.log_start().get()
         && (0..ask.fetch_offset).contains(&ask.log_start_offset)
-        && ask.last_fetched_epoch < moment.leader_epoch.get()
+        && ask.last_fetched_epoch < view.leader_epoch.get()
 }
 
 /// Checks whether the client's log has diverged from this log, given the epoch of the client's last record. If so, returns the epoch and
 /// the end offset that the client needs for truncation.
 fn find_divergence(
-    moment: &PartitionSnapshot<'_>,
+    view: &PartitionView<'_>,
     offset: Offset,
     last_fetched_epoch: i32,
 ) -> Result<Option<EpochEndOffset>, ErrorCode> {
     let Some(last) = LeaderEpoch::from_wire(last_fetched_epoch) else {
         return Ok(None);
     };
-    let found = match moment.led {
+    let found = match view.led {
         Some(led) => led.end_offset_for(last),
-        None => moment.log.end_offset_for(last),
+        None => view.log.end_offset_for(last),
     };
     let found = found.ok_or(ErrorCode::OffsetOutOfRange)?;
     let (epoch, end) = (found.epoch, found.end);

@@ -21,7 +21,7 @@ const PARTITIONS_BETWEEN_YIELDS_MAX: usize = 2048;
 const PAGE_CACHE_MISS_CHECK_INTERVAL: Duration = Duration::from_micros(500);
 /// How long a fetch may occupy a thread of the pool for disk reads. After this time, the fetch finishes its current partition and lets
 /// other fetches run.
-const DISK_READ_TIME_SLICE: Duration = Duration::from_millis(20);
+const DISK_READ_TURN_DURATION: Duration = Duration::from_millis(20);
 /// After waiting this long for the disk, a fetch that has found some records returns them, and leaves the remaining partitions to the next
 /// fetch. Otherwise a client that reads thousands of uncached partitions would time out repeatedly.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -39,16 +39,16 @@ pub(super) async fn read_all_partitions(
     cx: &Context,
     admitted: &mut AdmittedFetch,
 ) -> FetchResults {
-    let mut reading = FetchResults::new(admitted);
-    let progress = read_on_connection_thread(cx, admitted, &mut reading);
-    read_remaining(cx, admitted, reading, progress).await
+    let mut results = FetchResults::new(admitted);
+    let progress = read_on_connection_thread(cx, admitted, &mut results);
+    read_remaining(cx, admitted, results, progress).await
 }
 
 /// Reads the remaining partitions. `progress` is the outcome of the previous step.
 pub(super) async fn read_remaining(
     cx: &Context,
     admitted: &mut AdmittedFetch,
-    mut reading: FetchResults,
+    mut results: FetchResults,
     mut progress: ReadStepOutcome,
 ) -> FetchResults {
     // The deadline is set when the first read needs the disk. It is not extended even if the fetch has to start reading again, because
@@ -56,18 +56,18 @@ pub(super) async fn read_remaining(
     let mut deadline = None;
     loop {
         match progress {
-            ReadStepOutcome::Done => return reading,
+            ReadStepOutcome::Done => return results,
             ReadStepOutcome::Paused => tokio::task::yield_now().await,
             ReadStepOutcome::NeedsDisk => {
                 let deadline = *deadline.get_or_insert_with(|| clock::uptime() + DISK_WAIT_MAX);
-                reading = Box::pin(read_on_disk_threads(cx, admitted, reading, deadline)).await;
+                results = Box::pin(read_on_disk_threads(cx, admitted, results, deadline)).await;
             }
         }
         if admitted.is_partition_selection_outdated() {
             admitted.select_partitions_to_read(cx);
-            reading = FetchResults::new(admitted);
+            results = FetchResults::new(admitted);
         }
-        progress = read_on_connection_thread(cx, admitted, &mut reading);
+        progress = read_on_connection_thread(cx, admitted, &mut results);
     }
 }
 
@@ -75,12 +75,12 @@ pub(super) async fn read_remaining(
 pub(super) fn read_on_connection_thread(
     cx: &Context,
     admitted: &AdmittedFetch,
-    reading: &mut FetchResults,
+    results: &mut FetchResults,
 ) -> ReadStepOutcome {
-    if reading.is_complete(admitted) {
+    if results.is_complete(admitted) {
         return ReadStepOutcome::Done;
     }
-    let look: LogReadFn = if cold_reads::take_cold_read_hint(cx) {
+    let read_log: LogReadFn = if cold_reads::take_cold_read_hint(cx) {
         defer_read_unless_at_end
     } else {
         cold_reads::read_if_likely_in_page_cache
@@ -88,33 +88,33 @@ pub(super) fn read_on_connection_thread(
     let mut checked_at = (admitted.targets.len() > 1).then(clock::uptime);
     let mut is_unchecked = false;
     let mut progress = ReadStepOutcome::Paused;
-    for target in reading
+    for target in results
         .unread_partitions(admitted)
         .iter()
         .take(PARTITIONS_BETWEEN_YIELDS_MAX)
     {
-        let found = read_partition(target, admitted, reading, look);
+        let found = read_partition(target, admitted, results, read_log);
         if found.is_deferred {
             progress = ReadStepOutcome::NeedsDisk;
             break;
         }
         let was_looked_up = found.range.as_ref().is_some_and(|it| !it.is_at_tail());
-        reading.add(target, found);
+        results.add(target, found);
         is_unchecked |= was_looked_up;
         if was_looked_up
             && checked_at.is_some_and(|at| clock::uptime() > at + PAGE_CACHE_MISS_CHECK_INTERVAL)
         {
             if cold_reads::has_read_disk_since_last_check() {
-                return discard_results_after_page_cache_miss(admitted, reading);
+                return discard_results_after_page_cache_miss(admitted, results);
             }
             checked_at = Some(clock::uptime());
             is_unchecked = false;
         }
     }
     if is_unchecked && cold_reads::has_read_disk_since_last_check() {
-        return discard_results_after_page_cache_miss(admitted, reading);
+        return discard_results_after_page_cache_miss(admitted, results);
     }
-    if reading.is_complete(admitted) {
+    if results.is_complete(admitted) {
         return ReadStepOutcome::Done;
     }
     progress
@@ -124,54 +124,54 @@ pub(super) fn read_on_connection_thread(
 /// their checksums are verified. Even recently written records need that check if they come from the disk (invariant S9).
 fn discard_results_after_page_cache_miss(
     admitted: &AdmittedFetch,
-    reading: &mut FetchResults,
+    results: &mut FetchResults,
 ) -> ReadStepOutcome {
-    reading.file_ranges().for_each(FileRange::distrust);
-    *reading = FetchResults::new(admitted);
-    reading.has_needed_disk = true;
+    results.file_ranges().for_each(FileRange::distrust);
+    *results = FetchResults::new(admitted);
+    results.has_needed_disk = true;
     ReadStepOutcome::NeedsDisk
 }
 
 async fn read_on_disk_threads(
     cx: &Context,
     admitted: &AdmittedFetch,
-    mut reading: FetchResults,
+    mut results: FetchResults,
     deadline: Duration,
 ) -> FetchResults {
     let admitted = Arc::new(admitted.clone());
-    while !reading.is_complete(&admitted) {
-        let is_late = reading.has_needed_disk && reading.bytes > 0 && clock::uptime() >= deadline;
-        let look: LogReadFn = if is_late {
+    while !results.is_complete(&admitted) {
+        let is_late = results.has_needed_disk && results.bytes > 0 && clock::uptime() >= deadline;
+        let read_log: LogReadFn = if is_late {
             defer_read_unless_at_end
         } else {
             blocking_read_for(cx)
         };
         let admitted = admitted.clone();
-        let step = move || read_for_one_time_slice(&admitted, reading, look);
-        reading = cx.broker.cold_reads.run(step).await;
+        let step = move || read_for_one_turn(&admitted, results, read_log);
+        results = cx.broker.disk_reads.run(step).await;
     }
-    if reading.has_needed_disk && reading.file_ranges().any(FileRange::has_more) {
+    if results.has_needed_disk && results.file_ranges().any(FileRange::has_more) {
         cold_reads::set_cold_read_hint(cx);
     }
-    reading
+    results
 }
 
-fn read_for_one_time_slice(
+fn read_for_one_turn(
     admitted: &AdmittedFetch,
-    mut reading: FetchResults,
-    look: LogReadFn,
+    mut results: FetchResults,
+    read_log: LogReadFn,
 ) -> FetchResults {
     let before = DiskReadSnapshot::now();
-    let end = clock::uptime() + DISK_READ_TIME_SLICE;
-    for target in reading.unread_partitions(admitted) {
-        let found = read_partition(target, admitted, &mut reading, look);
-        reading.add(target, found);
+    let end = clock::uptime() + DISK_READ_TURN_DURATION;
+    for target in results.unread_partitions(admitted) {
+        let found = read_partition(target, admitted, &mut results, read_log);
+        results.add(target, found);
         if clock::uptime() >= end {
             break;
         }
     }
-    reading.has_needed_disk |= before.has_thread_read_disk_since();
-    reading
+    results.has_needed_disk |= before.has_thread_read_disk_since();
+    results
 }
 
 /// Returns the function that reads for this connection on a thread that may block. With TLS, it keeps the bytes that it has verified,

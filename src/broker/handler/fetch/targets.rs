@@ -39,7 +39,7 @@ pub(super) struct PartitionToRead {
 impl AdmittedFetch {
     /// Tells the session that a new fetch has started, and fills `targets` with the partitions to read. Returns `true` if a partition's
     /// lookup failed because this broker has not yet applied the metadata to its replica.
-    pub(super) fn begin_fetch_and_select_partitions(&mut self, cx: &Context) -> bool {
+    pub(super) fn begin_fetch(&mut self, cx: &Context) -> bool {
         if let Some(mut session) = self.visit.open() {
             session.partitions.begin();
         }
@@ -188,7 +188,7 @@ pub fn standing(
     let Some(registration) = image.brokers().find(follower.id) else {
         return Ok(false);
     };
-    // Reject a fetch with a stale broker epoch. The follower sent it before registering again, and may have lost records in a restart.
+    // Refuse a fetch with a stale broker epoch. The follower sent it before registering again, and may have lost records in a restart.
     let is_older = |epoch| epoch < registration.epoch;
     if follower.epoch.is_some_and(is_older) {
         return Err(ErrorCode::NotLeaderOrFollower);

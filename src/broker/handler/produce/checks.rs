@@ -1,13 +1,13 @@
 //! Validates the batches of a produce request before they are submitted to their partitions.
 //!
-//! The connection's thread does a limited amount of validation, and leaves the rest to the broker's [workers](crate::workers).
+//! The connection's thread does a limited amount of validation, and leaves the rest to the broker's [thread pools](crate::thread_pool).
 //! Later requests on the connection wait for the validation to finish, so batches keep their order.
 
 use bytes::{Bytes, BytesMut};
 use ottla_replica::request::{Holding, OrderGuard};
 use ottla_storage::validate::{Arrival, Check, Checked, Policy, ValidateError, check};
 
-use crate::workers::{FIRST_ATTEMPT_BUDGET, WorkerPools};
+use crate::thread_pool::{FIRST_ATTEMPT_BUDGET, WorkerPools};
 
 /// The batches of a request in their original order, and the progress of their validation.
 #[derive(Debug)]
@@ -21,8 +21,8 @@ pub(super) struct RequestValidation {
 /// A batch and the result of its validation.
 #[derive(Debug)]
 pub(super) struct BatchValidation {
-    /// The index of the batch in `ResolvedRequest::parts`.
-    pub(super) part: usize,
+    /// The index of the batch in `ResolvedRequest::batches`.
+    pub(super) batch_index: usize,
     pub(super) bytes: BytesMut,
     pub(super) guard: Option<OrderGuard>,
     pub(super) policy: Policy,
@@ -48,8 +48,8 @@ impl RequestValidation {
         self.validate_within_budget(FIRST_ATTEMPT_BUDGET)
     }
 
-    /// Validates the remaining batches on the worker threads.
-    pub(super) async fn validate_rest_on_worker_threads(self, workers: &WorkerPools) -> Self {
+    /// Validates the remaining batches in the thread pools.
+    pub(super) async fn validate_rest_in_pools(self, pools: &WorkerPools) -> Self {
         if self.checked_count == self.batches.len() {
             return self;
         }
@@ -60,7 +60,7 @@ impl RequestValidation {
                 .is_some_and(|checks| checks.validate_within_budget(work_max));
             checks.take_if(|_| is_done)
         };
-        workers.run_with_growing_budget(go_on).await
+        pools.run_with_growing_budget(go_on).await
     }
 
     /// The batches that have passed validation.

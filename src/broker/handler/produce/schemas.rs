@@ -1,4 +1,4 @@
-//! Rejects batches that lack a valid schema id, for topics that require one. A null key or value needs no id.
+//! Refuses batches that lack a valid schema id, for topics that require one. A null key or value needs no id.
 //!
 //! If a batch fails with a retriable error, the producer's later batches for that partition must fail too, or they could be appended
 //! before the retry. Sequence numbers alone do not prevent that: a log accepts any sequence from a producer that it does not know yet.
@@ -18,7 +18,7 @@ use super::checks::RequestValidation;
 use super::{ResolvedRequest, partition_error_response};
 use crate::context::{Context, UnconfirmedBatch};
 use crate::registry::admission;
-use crate::workers::FIRST_ATTEMPT_BUDGET;
+use crate::thread_pool::FIRST_ATTEMPT_BUDGET;
 
 const KEY_AND_VALUE_LABELS: [&str; 2] = ["key", "value"];
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
@@ -26,8 +26,8 @@ const SCHEMA_IDS_PER_BATCH_MAX: usize = 1000;
 
 /// The subject name strategies for a topic's keys and values, in that order. `None` means that no schema id is required.
 pub(super) type SubjectNameStrategies = [Option<Strategy>; 2];
-/// The responses for the rejected batches, keyed by their index in `ResolvedRequest::parts`.
-pub(super) type RejectionResponses = BTreeMap<usize, PartitionProduceResponse<'static>>;
+/// The responses for the refused batches, keyed by their index in `ResolvedRequest::batches`.
+pub(super) type RefusalResponses = BTreeMap<usize, PartitionProduceResponse<'static>>;
 
 /// A schema id in a batch, with the index of the first record that uses it. `part` is "key" or "value".
 struct UsedSchemaId {
@@ -37,30 +37,30 @@ struct UsedSchemaId {
     record: i32,
 }
 
-struct Rejection {
+struct SchemaRefusal {
     code: ErrorCode,
     record: Option<i32>,
     reason: String,
 }
 
-fn invalid_record_rejection(record: Option<i32>, reason: String) -> Rejection {
-    Rejection {
+fn invalid_record_refusal(record: Option<i32>, reason: String) -> SchemaRefusal {
+    SchemaRefusal {
         code: ErrorCode::InvalidRecord,
         record,
         reason,
     }
 }
 
-fn registry_unavailable_rejection(reason: &str) -> Rejection {
-    Rejection {
+fn registry_unavailable_refusal(reason: &str) -> SchemaRefusal {
+    SchemaRefusal {
         code: ErrorCode::NotEnoughReplicas,
         record: None,
         reason: reason.to_owned(),
     }
 }
 
-pub(super) fn needs_schema_validation(cx: &Context, plan: &ResolvedRequest) -> bool {
-    plan.topics.iter().any(|it| it.schemas != [None, None])
+pub(super) fn needs_schema_validation(cx: &Context, resolved: &ResolvedRequest) -> bool {
+    resolved.topics.iter().any(|it| it.schemas != [None, None])
         || !cx.connection.learned.first_unchecked.borrow().is_empty()
 }
 
@@ -89,41 +89,41 @@ fn position_in_producer_sequence(
     })
 }
 
-pub(super) async fn reject_invalid_batches(
+pub(super) async fn refuse_invalid_batches(
     cx: &Context,
-    plan: &mut ResolvedRequest,
+    resolved: &mut ResolvedRequest,
     checks: &mut RequestValidation,
 ) {
     let first_unchecked = &cx.connection.learned.first_unchecked;
     let mut outage: Option<String> = None;
     for batch in checks.valid_batches() {
-        let Some(part) = plan.parts.get_mut(batch.part) else {
+        let Some(entry) = resolved.batches.get_mut(batch.batch_index) else {
             continue;
         };
-        let (Some(topic), Ok(replica)) = (plan.topics.get(part.topic), &part.target) else {
+        let (Some(topic), Ok(replica)) = (resolved.topics.get(entry.topic), &entry.target) else {
             continue;
         };
         let (key, place) = (
             replica.key(),
-            position_in_producer_sequence(cx, &topic.name, part.partition, &batch.bytes),
+            position_in_producer_sequence(cx, &topic.name, entry.partition, &batch.bytes),
         );
         let earlier = first_unchecked
             .borrow_mut()
             .remove(&key)
             .filter(|first| place.as_ref().is_some_and(|it| first.precedes(it)));
         let checked = if earlier.is_some() {
-            Err(registry_unavailable_rejection(
+            Err(registry_unavailable_refusal(
                 "An earlier batch must be sent again first, because the schema registry was unavailable.",
             ))
         } else if topic.schemas == [None, None] {
             continue;
         } else if let Some(reason) = &outage {
             // The schema registry was unavailable for an earlier batch of this request. Fail at once instead of waiting again.
-            Err(registry_unavailable_rejection(reason))
+            Err(registry_unavailable_refusal(reason))
         } else {
             check_schema_ids(cx, &topic.name, topic.schemas, &mut batch.bytes).await
         };
-        let Err(Rejection {
+        let Err(SchemaRefusal {
             code,
             record,
             reason,
@@ -150,13 +150,13 @@ pub(super) async fn reject_invalid_batches(
             batch_index,
             batch_index_error_message: Some(message.clone().into()),
         });
-        part.target = Err(code);
+        entry.target = Err(code);
         let response = PartitionProduceResponse {
             record_errors: record_error.into_iter().collect(),
             error_message: Some(message.into()),
-            ..partition_error_response(part.partition, code)
+            ..partition_error_response(entry.partition, code)
         };
-        plan.schema_refusals.insert(batch.part, response);
+        resolved.schema_refusals.insert(batch.batch_index, response);
     }
 }
 
@@ -165,7 +165,7 @@ async fn check_schema_ids(
     topic: &str,
     required: SubjectNameStrategies,
     bytes: &mut BytesMut,
-) -> Result<(), Rejection> {
+) -> Result<(), SchemaRefusal> {
     let found = if let Some(found) = find_schema_ids_in_batch(bytes, required, FIRST_ATTEMPT_BUDGET)
     {
         found
@@ -173,7 +173,7 @@ async fn check_schema_ids(
         let mut lent = std::mem::take(bytes);
         let (found, returned) = cx
             .broker
-            .workers
+            .worker_pools
             .run_with_growing_budget(move |work_max| {
                 Some((
                     find_schema_ids_in_batch(&lent, required, work_max)?,
@@ -191,9 +191,9 @@ async fn check_schema_ids(
         record,
     } in found?
     {
-        admission::check_schema_id(cx, (topic, part), strategy, id)
+        admission::check_schema_id(cx, topic, part, strategy, id)
             .await
-            .map_err(|(code, reason)| Rejection {
+            .map_err(|(code, reason)| SchemaRefusal {
                 code,
                 record: (!code.is_retriable()).then_some(record),
                 reason,
@@ -202,13 +202,13 @@ async fn check_schema_ids(
     Ok(())
 }
 
-/// Returns the schema ids that a batch uses, or the reason for rejecting it. `work_max` limits the batch's size in bytes, both before and
+/// Returns the schema ids that a batch uses, or the reason for refusing it. `work_max` limits the batch's size in bytes, both before and
 /// after decompression. `None` means that the batch could not be read within this limit, and the caller must retry with a higher one.
 fn find_schema_ids_in_batch(
     bytes: &[u8],
     required: SubjectNameStrategies,
     work_max: usize,
-) -> Option<Result<Vec<UsedSchemaId>, Rejection>> {
+) -> Option<Result<Vec<UsedSchemaId>, SchemaRefusal>> {
     let batch = BatchView::parse(bytes)
         .ok()
         .filter(|_| bytes.len() <= work_max);
@@ -217,7 +217,7 @@ fn find_schema_ids_in_batch(
         .and_then(|it| it.records(work_max.min(DECOMPRESSED_BYTES_MAX)).ok())
     else {
         return (work_max == usize::MAX).then(|| {
-            Err(invalid_record_rejection(
+            Err(invalid_record_refusal(
                 None,
                 format!("The batch does not decompress to at most {DECOMPRESSED_BYTES_MAX} bytes."),
             ))
@@ -226,7 +226,7 @@ fn find_schema_ids_in_batch(
     let mut found = Vec::new();
     let walked = records.iter().zip(0..).try_for_each(|(record, index)| {
         let record =
-            record.map_err(|error| invalid_record_rejection(Some(index), error.to_string()))?;
+            record.map_err(|error| invalid_record_refusal(Some(index), error.to_string()))?;
         collect_schema_ids_of_record(&mut found, required, &record, index)
     });
     Some(walked.map(|()| found))
@@ -237,7 +237,7 @@ fn collect_schema_ids_of_record(
     required: SubjectNameStrategies,
     record: &Record<'_>,
     index: i32,
-) -> Result<(), Rejection> {
+) -> Result<(), SchemaRefusal> {
     let parts = [(record.key, KEY_HEADER), (record.value, VALUE_HEADER)];
     for ((part, strategy), (bytes, header)) in
         KEY_AND_VALUE_LABELS.into_iter().zip(required).zip(parts)
@@ -253,7 +253,7 @@ fn collect_schema_ids_of_record(
             .filter(|it| it.key == header.as_bytes())
             .last();
         let (id, _) = split(header.and_then(|it| it.value).unwrap_or(bytes)).ok_or_else(|| {
-            invalid_record_rejection(
+            invalid_record_refusal(
                 Some(index),
                 format!(
                     "The {part} has no schema id: write it with a schema registry's serializer."
@@ -270,7 +270,7 @@ fn collect_schema_ids_of_record(
         }
     }
     if found.len() > SCHEMA_IDS_PER_BATCH_MAX {
-        return Err(invalid_record_rejection(
+        return Err(invalid_record_refusal(
             None,
             format!(
                 "The batch has more than {SCHEMA_IDS_PER_BATCH_MAX} different ids: send smaller batches."

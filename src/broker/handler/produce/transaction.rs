@@ -5,7 +5,7 @@
 //! an unknown producer. If the log accepted a later batch, every retry of the opening batch would be out of order.
 //!
 //! The opening batch may also be queued but not appended yet: the log is being created, repaired or moved, or another thread is writing
-//! to the log. The later batches are then not rejected, but wait for the outcome of the opening batch.
+//! to the log. The later batches are then not refused, but wait for the outcome of the opening batch.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -36,8 +36,8 @@ use crate::wait::PendingResults;
 const FIRST_VERSION_WITH_TRANSACTION_ABORTABLE: i16 = 11;
 /// The first `Produce` version in which a batch implicitly adds its partition to the transaction (transaction version 2, KIP-890).
 const FIRST_VERSION_WITH_TRANSACTIONS_V2: i16 = 12;
-/// How often `await_batch_that_opens_transaction` checks whether the first batch of a transaction was rejected.
-/// Polling is needed because a rejection does not change the partition, and so does not wake the tasks that watch the partition.
+/// How often `await_batch_that_opens_transaction` checks whether the first batch of a transaction was refused.
+/// Polling is needed because a refusal does not change the partition, and so does not wake the tasks that watch the partition.
 const FIRST_BATCH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the batch's header if the batch is transactional.
@@ -47,7 +47,7 @@ pub(super) fn header_if_transactional(batch: &[u8]) -> Option<BatchHeader> {
 }
 
 /// Identifies the producer of a request's transactional batches, and fails if they name different producers. Batches without a producer are
-/// ignored here, because validation rejects them.
+/// ignored here, because validation refuses them.
 pub(super) fn identify_producer(
     cx: &Context,
     transactional_id: &str,
@@ -74,22 +74,21 @@ pub(super) fn identify_producer(
     }))
 }
 
-/// Returns the target replica and the base sequence of the batch, if the batch is transactional and has not been rejected.
-fn replica_and_sequence_if_transactional(
-    part: &PartitionBatch,
-) -> Option<(&Arc<Replica>, Sequence)> {
-    part.target.as_ref().ok().zip(part.sequence_in_transaction)
+/// Returns the target replica and the base sequence of the batch, if the batch is transactional and has not been refused.
+fn transactional_target(batch: &PartitionBatch) -> Option<(&Arc<Replica>, Sequence)> {
+    batch
+        .target
+        .as_ref()
+        .ok()
+        .zip(batch.sequence_in_transaction)
 }
 
 /// Whether every transactional batch continues a transaction that is open in its partition.
-pub(super) fn are_all_transactions_already_open(plan: &ResolvedRequest) -> bool {
-    let Some(claim) = &plan.claim else {
+pub(super) fn are_all_transactions_already_open(resolved: &ResolvedRequest) -> bool {
+    let Some(claim) = &resolved.claim else {
         return true;
     };
-    let mut batches = plan
-        .parts
-        .iter()
-        .filter_map(replica_and_sequence_if_transactional);
+    let mut batches = resolved.batches.iter().filter_map(transactional_target);
     batches.all(|(replica, _)| is_transaction_open(replica, claim))
 }
 
@@ -98,23 +97,23 @@ fn is_transaction_open(replica: &Replica, claim: &TransactionIdentity) -> bool {
 }
 
 /// Verifies each transactional batch, asking the transaction coordinator where necessary.
-/// Each such batch is either rejected or marked `Writer::Verified`, which allows the batch to open a transaction in the log.
-pub(super) async fn verify_batches(cx: &Context, plan: &mut ResolvedRequest) {
-    let Some(claim) = &plan.claim else { return };
+/// Each such batch is either refused or marked `Writer::Verified`, which allows the batch to open a transaction in the log.
+pub(super) async fn verify_batches(cx: &Context, resolved: &mut ResolvedRequest) {
+    let Some(claim) = &resolved.claim else { return };
     let mut asked = Vec::new();
-    for part in &mut plan.parts {
-        let Some((replica, sequence)) = replica_and_sequence_if_transactional(part) else {
+    for batch in &mut resolved.batches {
+        let Some((replica, sequence)) = transactional_target(batch) else {
             continue;
         };
         let (replica, topic) = (replica.clone(), replica.topic().clone());
-        await_batch_that_opens_transaction(cx, &replica, claim, plan.deadline).await;
+        await_batch_that_opens_transaction(cx, &replica, claim, resolved.deadline).await;
         let verification = match begin_verification(cx, &replica, claim).await {
             Ok(verification) => verification,
             Err(code) => {
                 // `OFFSET_NOT_AVAILABLE` means that the log is still opening. Producers do not expect that code.
                 // Send `NOT_ENOUGH_REPLICAS` instead, which makes them retry.
                 let is_opening = code == ErrorCode::OffsetNotAvailable;
-                part.target = Err(if is_opening {
+                batch.target = Err(if is_opening {
                     ErrorCode::NotEnoughReplicas
                 } else {
                     code
@@ -122,7 +121,7 @@ pub(super) async fn verify_batches(cx: &Context, plan: &mut ResolvedRequest) {
                 continue;
             }
         };
-        part.writer = Writer::Verified(verification.leader_epoch, verification.context);
+        batch.writer = Writer::Verified(verification.leader_epoch, verification.context);
         let unsent = UnconfirmedBatch {
             writer: (claim.producer, claim.epoch, verification.leader_epoch),
             sequence,
@@ -131,19 +130,23 @@ pub(super) async fn verify_batches(cx: &Context, plan: &mut ResolvedRequest) {
         if verification.needs_coordinator {
             let of = TopicPartition {
                 topic,
-                partition: part.partition,
+                partition: batch.partition,
             };
-            asked.push((part, of, replica, unsent));
+            asked.push((batch, of, replica, unsent));
         }
     }
     let partitions: BTreeSet<_> = asked.iter().map(|(_, of, ..)| of.clone()).collect_tree();
     let refusals = verify_with_coordinator(&cx.broker, claim, &partitions).await;
     let mut first_unsent = cx.connection.learned.first_unsent.borrow_mut();
-    for (part, of, replica, unsent) in asked {
+    for (batch, of, replica, unsent) in asked {
         if let Some(why) = refusals.get(&of) {
-            part.target = Err(verification_error_code(cx, *why));
+            batch.target = Err(verification_error_code(cx, *why));
         }
-        if part.target.as_ref().is_err_and(|code| !code.is_retriable()) {
+        if batch
+            .target
+            .as_ref()
+            .is_err_and(|code| !code.is_retriable())
+        {
             first_unsent.remove(&replica.key());
             continue;
         }
@@ -153,7 +156,7 @@ pub(super) async fn verify_batches(cx: &Context, plan: &mut ResolvedRequest) {
         if !first.precedes(&unsent) {
             *first = unsent;
         } else if !is_transaction_open(&replica, claim) {
-            part.target = Err(ErrorCode::NotEnoughReplicas);
+            batch.target = Err(ErrorCode::NotEnoughReplicas);
         }
     }
 }
@@ -192,10 +195,10 @@ async fn await_batch_that_opens_transaction(
 /// If the batch opens a transaction in the partition, remembers `request`, so that later batches can wait for the request's outcome.
 pub(super) fn track_batch_if_it_opens_transaction(
     cx: &Context,
-    part: &PartitionBatch,
+    batch: &PartitionBatch,
     request: &Arc<PendingResults>,
 ) {
-    let Some((replica, sequence)) = replica_and_sequence_if_transactional(part) else {
+    let Some((replica, sequence)) = transactional_target(batch) else {
         return;
     };
     let mut first_unsent = cx.connection.learned.first_unsent.borrow_mut();
@@ -206,12 +209,14 @@ pub(super) fn track_batch_if_it_opens_transaction(
     }
 }
 
-/// Called when the batch `part` is answered with `code`. A connection's later batches for a partition wait for the batch that opens
-/// the transaction there. This ends that wait if `part` is a submitted transactional batch that the client will not retry.
-pub(super) fn untrack_batch_unless_retriable(cx: &Context, part: &PartitionBatch, code: ErrorCode) {
-    if let Some((replica, _)) =
-        replica_and_sequence_if_transactional(part).filter(|_| !code.is_retriable())
-    {
+/// Called when the batch `batch` is answered with `code`. A connection's later batches for a partition wait for the batch that opens
+/// the transaction there. This ends that wait if `batch` is a submitted transactional batch that the client will not retry.
+pub(super) fn untrack_batch_unless_retriable(
+    cx: &Context,
+    batch: &PartitionBatch,
+    code: ErrorCode,
+) {
+    if let Some((replica, _)) = transactional_target(batch).filter(|_| !code.is_retriable()) {
         let first_unsent = &cx.connection.learned.first_unsent;
         first_unsent.borrow_mut().remove(&replica.key());
     }

@@ -29,33 +29,33 @@ const CONTROLLER_API_VERSION: i16 = 1;
 /// A transport that counts its calls, and answers each with the same bytes.
 #[derive(Debug, Default)]
 struct FixedAnswerTransport {
-    says: &'static [u8],
+    response_bytes: &'static [u8],
     calls: Arc<AtomicUsize>,
 }
 
 impl Carry for FixedAnswerTransport {
     fn carry<'a>(&'a self, _: &'a Peer, _: CarryClass, _: &'a [u8], _: Duration) -> Carried<'a> {
         self.calls.fetch_add(1, Ordering::Relaxed);
-        Box::pin(async { Ok(self.says.to_vec()) })
+        Box::pin(async { Ok(self.response_bytes.to_vec()) })
     }
 }
 
 /// A fake controller that registers and unfences every broker, and records the heartbeats that it receives.
 #[derive(Clone, Debug, Default)]
 struct RecordingController {
-    told: Arc<Mutex<Vec<BrokerHeartbeatRequest>>>,
+    heartbeats: Arc<Mutex<Vec<BrokerHeartbeatRequest>>>,
     /// The error code with which heartbeats are answered.
     code: Arc<Mutex<ErrorCode>>,
 }
 
 impl RecordingController {
     fn last_heartbeat(&self) -> Option<BrokerHeartbeatRequest> {
-        self.told.lock().last().cloned()
+        self.heartbeats.lock().last().cloned()
     }
 
     /// Waits until a heartbeat that was sent after this call has been answered.
     async fn wait_for_heartbeat_response(&self) {
-        let count = || self.told.lock().len();
+        let count = || self.heartbeats.lock().len();
         let before = count();
         // Wait for three heartbeats: the first may already be in flight, and the third proves that the second was answered.
         while count() < before + 3 {
@@ -71,7 +71,7 @@ impl Carry for RecordingController {
         if call.api_key == 63 {
             let mut reader = Reader::new(call.message);
             let beat = BrokerHeartbeatRequest::decode(&mut reader, call.api_version).unwrap();
-            self.told.lock().push(beat);
+            self.heartbeats.lock().push(beat);
             let response = BrokerHeartbeatResponse {
                 error_code: *self.code.lock(),
                 is_caught_up: true,
@@ -195,7 +195,7 @@ fn a_heartbeat_is_accepted_only_with_the_current_broker_epoch() {
     });
 }
 
-/// Invariant M1: the controller rejects a node whose metadata image differs from the controller's image of the same version.
+/// Invariant M1: the controller refuses a node whose metadata image differs from the controller's image of the same version.
 #[test]
 fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
     with_test_node(&[], |world| async move {
@@ -239,7 +239,7 @@ fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
     });
 }
 
-/// Invariant W1: a malformed call gets an explicit rejection.
+/// Invariant W1: a malformed call gets an explicit refusal.
 ///
 /// Regression: a malformed call got an empty answer, so the sender assumed that the receiver was still starting, and retried 300 times.
 #[test]
@@ -277,12 +277,12 @@ fn channel_to_leader(world: &TestNode, carry: impl Carry + 'static) -> Controlle
 fn a_node_that_knows_no_leader_calls_another_quorum_member() {
     with_test_node(&[], |world| async move {
         let quorum = Arc::new(FakeQuorumWithLeader(None));
-        let clerk = Box::new(RecordingController::default());
+        let recorder = Box::new(RecordingController::default());
         let runtime = tokio::runtime::Handle::current();
         let channel = ControllerChannel::new(
             new_controller_service(&world, FakeQuorumWithLeader(None)),
             quorum,
-            clerk,
+            recorder,
             runtime,
         );
         let request = heartbeat_request(&world, broker_epoch(&world).get());
@@ -292,8 +292,11 @@ fn a_node_that_knows_no_leader_calls_another_quorum_member() {
 }
 
 /// Starts the task that registers the broker and sends its heartbeats. The callback that would stop the node panics instead.
-fn start_registration_and_heartbeats(world: &TestNode, clerk: &RecordingController) -> Lifecycle {
-    let channel = channel_to_leader(world, clerk.clone());
+fn start_registration_and_heartbeats(
+    world: &TestNode,
+    recorder: &RecordingController,
+) -> Lifecycle {
+    let channel = channel_to_leader(world, recorder.clone());
     let registration = Registration {
         cluster_id: CLUSTER_ID.into(),
         command: testing::registration(1),
@@ -309,7 +312,7 @@ fn start_registration_and_heartbeats(world: &TestNode, clerk: &RecordingControll
     )
 }
 
-/// Regression: a broker kept sending normal heartbeats while its request threads hung.
+/// Regression: a broker kept sending normal heartbeats while its data cores hung.
 /// The broker therefore remained the leader of its partitions, although no client could reach it.
 #[test]
 fn a_broker_asks_to_be_fenced_while_a_request_thread_hangs() {
@@ -318,13 +321,13 @@ fn a_broker_asks_to_be_fenced_while_a_request_thread_hangs() {
         ("log.dir.stall.ms", "100"),
     ];
     with_test_node(&flags, |world| async move {
-        let clerk = RecordingController::default();
-        let life = start_registration_and_heartbeats(&world, &clerk);
+        let recorder = RecordingController::default();
+        let life = start_registration_and_heartbeats(&world, &recorder);
         life.ready();
         let mut state = life.state();
         state.wait_for(|s| *s == State::Running).await.unwrap();
         let until = async |wants_fence| {
-            while clerk.last_heartbeat().map(|beat| beat.want_fence) != Some(wants_fence) {
+            while recorder.last_heartbeat().map(|beat| beat.want_fence) != Some(wants_fence) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
@@ -343,8 +346,8 @@ fn a_broker_asks_to_be_fenced_while_a_request_thread_hangs() {
 fn after_a_process_pause_the_broker_waits_for_a_conclusive_heartbeat_response() {
     let interval = ("broker.heartbeat.interval.ms", "20");
     with_test_node(&[interval], |world| async move {
-        let clerk = RecordingController::default();
-        let life = start_registration_and_heartbeats(&world, &clerk);
+        let recorder = RecordingController::default();
+        let life = start_registration_and_heartbeats(&world, &recorder);
         life.ready();
         let mut state = life.state();
         state.wait_for(|s| *s == State::Running).await.unwrap();
@@ -357,11 +360,11 @@ fn after_a_process_pause_the_broker_waits_for_a_conclusive_heartbeat_response() 
             (ErrorCode::NotController, false),
             (ErrorCode::StaleBrokerEpoch, true),
         ] {
-            *clerk.code.lock() = code;
-            clerk.wait_for_heartbeat_response().await;
+            *recorder.code.lock() = code;
+            recorder.wait_for_heartbeat_response().await;
             let now = ottla_telemetry::clock::mono();
             contact.simulate_process_pause(now);
-            clerk.wait_for_heartbeat_response().await;
+            recorder.wait_for_heartbeat_response().await;
             assert_eq!(
                 !contact.is_catching_up_after_pause(now),
                 is_proof,
@@ -376,8 +379,8 @@ fn after_a_process_pause_the_broker_waits_for_a_conclusive_heartbeat_response() 
 fn a_failed_directory_is_reported_at_once() {
     let interval = ("broker.heartbeat.interval.ms", "60000");
     with_test_node(&[interval, ("log.dirs", "a,b")], |world| async move {
-        let clerk = RecordingController::default();
-        let life = start_registration_and_heartbeats(&world, &clerk);
+        let recorder = RecordingController::default();
+        let life = start_registration_and_heartbeats(&world, &recorder);
         life.ready();
         let mut state = life.state();
         state.wait_for(|s| *s == State::Running).await.unwrap();
@@ -391,7 +394,7 @@ fn a_failed_directory_is_reported_at_once() {
                 let mut dirs = world.broker.replicas.directories().iter();
                 let lost = dirs.find(|dir| dir.failure().is_some());
                 let is_told = |id| {
-                    let told = clerk.told.lock();
+                    let told = recorder.heartbeats.lock();
                     told.iter().any(|beat| beat.offline_log_dirs == [id])
                 };
                 if lost.is_some_and(|lost| is_told(lost.id().uuid())) {
@@ -400,7 +403,7 @@ fn a_failed_directory_is_reported_at_once() {
             }
         };
         let told = tokio::time::timeout(Duration::from_secs(30), told).await;
-        assert!(told.is_ok(), "{clerk:?}");
+        assert!(told.is_ok(), "{recorder:?}");
     });
 }
 
@@ -409,17 +412,21 @@ fn a_failed_directory_is_reported_at_once() {
 fn a_call_with_an_undecodable_answer_is_not_retried() {
     with_test_node(&[], |world| async move {
         // The three answers are: a truncated `Answer::Ok`, `Answer::Unanswerable`, and a kind of answer that this release does not know.
-        for says in [&b"\0"[..], b"\x04", b"\x7f"] {
+        for response_bytes in [&b"\0"[..], b"\x04", b"\x7f"] {
             let parrot = FixedAnswerTransport {
-                says,
+                response_bytes,
                 ..FixedAnswerTransport::default()
             };
             let calls = parrot.calls.clone();
             let request = heartbeat_request(&world, broker_epoch(&world).get());
             let channel = channel_to_leader(&world, parrot);
             let answered = channel.ask(&request, Duration::from_secs(5)).await;
-            assert_eq!(answered, Err(Unanswered::OutcomeUnknown), "{says:?}");
-            assert_eq!(calls.load(Ordering::Relaxed), 1, "{says:?}");
+            assert_eq!(
+                answered,
+                Err(Unanswered::OutcomeUnknown),
+                "{response_bytes:?}"
+            );
+            assert_eq!(calls.load(Ordering::Relaxed), 1, "{response_bytes:?}");
         }
         // An empty answer means that the node is still starting, so the call is retried.
         let parrot = FixedAnswerTransport::default();
@@ -447,7 +454,7 @@ fn a_call_with_an_undecodable_answer_is_not_retried() {
 fn a_malformed_request_is_forwarded_only_once() {
     with_test_node(&[], |world| async move {
         let parrot = FixedAnswerTransport {
-            says: b"\x04",
+            response_bytes: b"\x04",
             ..FixedAnswerTransport::default()
         };
         let calls = parrot.calls.clone();

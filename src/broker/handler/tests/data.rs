@@ -26,7 +26,7 @@ use super::*;
 use crate::dispatch::Dispatcher;
 use crate::reply::{CloseReason, Service};
 
-/// Starts a log directory on the simulated disk. The directory has no I/O threads, so the caller must spawn `run_log_dir_io_loop` for it.
+/// Starts a data directory on the simulated disk. The directory has no I/O threads, so the caller must spawn `run_log_dir_io_loop` for it.
 pub(super) fn start_log_dir(disk: &SimDisk, number: usize, map: Arc<ReplicaMap>) -> Arc<LogDir> {
     let path = PathBuf::from(format!("/data{number}"));
     let mut options = LogDirOptions::new(

@@ -278,7 +278,7 @@ mod tests {
             |seconds| Holdup::RetentionTimestamp(segment_with_future_timestamp(seconds));
         let compaction =
             |seconds| Holdup::CompactionTimestamp(segment_with_future_timestamp(seconds));
-        for (facts, holdup, cause) in [
+        for (context, holdup, cause) in [
             (&leader, transaction_open_for_secs(920), None),
             (
                 &leader,
@@ -334,13 +334,13 @@ mod tests {
                 None,
             ),
         ] {
-            let stoppage = facts.describe_if_blocked_too_long(&holdup);
+            let blocked = context.describe_if_blocked_too_long(&holdup);
             assert_eq!(
-                stoppage.as_ref().map(|it| it.cause),
+                blocked.as_ref().map(|it| it.cause),
                 cause,
-                "{holdup:?} with {facts:?}"
+                "{holdup:?} with {context:?}"
             );
-            assert!(stoppage.is_none_or(|it| it.message.contains("t-0")));
+            assert!(blocked.is_none_or(|it| it.message.contains("t-0")));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Builds a batch of *dead letters*, the records that a share group writes to its dead-letter topic. Each has any headers copied from the
 //! original record, followed by Kafka's dead-letter headers.
 //!
-//! Every letter is adapted to the dead-letter topic's size limits and cleanup policy, because a rejected letter would block all
+//! Every letter is adapted to the dead-letter topic's size limits and cleanup policy, because a refused letter would block all
 //! later letters.
 
 use std::sync::Arc;

@@ -477,7 +477,7 @@ fn an_incremental_fetch_lists_only_changed_partitions() {
     }
 }
 
-/// When a newer fetch of the same session arrives, the waiting fetch has an outdated session epoch, and is rejected at once.
+/// When a newer fetch of the same session arrives, the waiting fetch has an outdated session epoch, and is refused at once.
 #[test]
 fn a_waiting_fetch_is_rejected_when_its_session_gets_a_newer_fetch() {
     with_test_node(&[], |world| async move {

@@ -149,7 +149,7 @@ fn a_stale_or_fenced_coordinator_rejects_offset_fetch() {
         world
             .broker
             .contact
-            .record_own_and_controller_versions(clock::mono(), own, unknown);
+            .record_heartbeat_versions(clock::mono(), own, unknown);
         let answer = fetch_committed_offset(&world, &client, 9).await;
         assert_eq!(answer, (ErrorCode::CoordinatorLoadInProgress, -1));
         world.broker.heard_of_fence(unknown);

@@ -71,7 +71,7 @@ fn every_supported_produce_version_appends_the_batch() {
     });
 }
 
-/// `Produce` versions 0 to 2 are advertised for compatibility with old clients, but are rejected. This is an exception to the rule that
+/// `Produce` versions 0 to 2 are advertised for compatibility with old clients, but are refused. This is an exception to the rule that
 /// every advertised version works (invariant W3).
 #[test]
 fn produce_before_version_three_is_refused_per_partition() {

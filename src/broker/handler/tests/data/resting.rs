@@ -16,19 +16,22 @@ const WARM_UP_FETCH_COUNT: usize = 4;
 /// A consumer of the three partitions of `t`, with or without a session.
 struct Consumer {
     client: Client,
-    ask: FetchRequest<'static>,
+    fetch_request: FetchRequest<'static>,
 }
 
 impl Consumer {
     async fn create_topic_and_warm_up(world: &TestNode, has_session: bool) -> Self {
         world.create_topic("t", 3).await;
-        let mut ask = request(
+        let mut fetch_request = request(
             world,
             (0..3).map(|index| partition_at_offset(index, 0)).collect(),
         );
-        ask.session_epoch = if has_session { 0 } else { -1 };
+        fetch_request.session_epoch = if has_session { 0 } else { -1 };
         let client = world.client();
-        let mut consumer = Self { client, ask };
+        let mut consumer = Self {
+            client,
+            fetch_request,
+        };
         for _ in 0..WARM_UP_FETCH_COUNT {
             consumer.fetch().await;
         }
@@ -36,12 +39,12 @@ impl Consumer {
     }
 
     async fn fetch(&mut self) -> Bytes {
-        let bytes = self.client.call(&self.ask, 17).await;
+        let bytes = self.client.call(&self.fetch_request, 17).await;
         let session_id = decode_response::<FetchRequest<'_>>(&bytes, 17).session_id;
         if session_id != 0 {
-            self.ask.topics.clear();
-            self.ask.session_id = session_id;
-            self.ask.session_epoch += 1;
+            self.fetch_request.topics.clear();
+            self.fetch_request.session_id = session_id;
+            self.fetch_request.session_epoch += 1;
         }
         bytes
     }
@@ -83,10 +86,10 @@ fn appending_to_an_idle_partition_wakes_a_waiting_fetch() {
         with_test_node(&[], |world| async move {
             let mut consumer = Consumer::create_topic_and_warm_up(&world, has_session).await;
             let batch = batch_of(1, 100);
-            consumer.ask.max_wait_ms = 600_000;
-            consumer.ask.min_bytes = i32::try_from(batch.len() + 1).unwrap();
+            consumer.fetch_request.max_wait_ms = 600_000;
+            consumer.fetch_request.min_bytes = i32::try_from(batch.len() + 1).unwrap();
             let mut waiting = pin!(await_outcome(
-                consumer.client.start_request(&consumer.ask, 17)
+                consumer.client.start_request(&consumer.fetch_request, 17)
             ));
             for _ in 0..2 {
                 assert_waiting(&mut waiting).await;
@@ -106,7 +109,7 @@ fn a_full_fetch_reports_an_idle_partition_without_reading_it() {
     with_test_node(&[], |world| async move {
         let mut consumer = Consumer::create_topic_and_warm_up(&world, false).await;
         produce(&world, &world.client(), 9, &batch_of(2, 10)).await;
-        consumer.ask.topics[0].partitions[0].fetch_offset = 2;
+        consumer.fetch_request.topics[0].partitions[0].fetch_offset = 2;
         let looked_at = consumer.fetch().await;
         let before = partition_read_count(&world);
         let repeated = consumer.fetch().await;
@@ -123,9 +126,9 @@ fn deleting_an_idle_topic_fails_a_waiting_fetch() {
     for has_session in [true, false] {
         with_test_node(&[], |world| async move {
             let mut consumer = Consumer::create_topic_and_warm_up(&world, has_session).await;
-            consumer.ask.max_wait_ms = 600_000;
+            consumer.fetch_request.max_wait_ms = 600_000;
             let mut waiting = pin!(await_outcome(
-                consumer.client.start_request(&consumer.ask, 17)
+                consumer.client.start_request(&consumer.fetch_request, 17)
             ));
             assert_waiting(&mut waiting).await;
             let topics = vec![TopicRef::Name("t".to_owned())];

@@ -38,16 +38,18 @@ pub(super) async fn run(broker: &Arc<Broker>) {
     tokio::join!(
         run_periodically(
             broker,
-            (isr_check_interval, isr_check_interval),
+            isr_check_interval,
+            isr_check_interval,
             Chore::CheckIsr
         ),
-        run_periodically(broker, (first_retention, retention_interval), Chore::Retain),
+        run_periodically(broker, first_retention, retention_interval, Chore::Retain),
         run_periodically(
             broker,
-            (expiration_interval, expiration_interval),
+            expiration_interval,
+            expiration_interval,
             Chore::ExpireProducers
         ),
-        expire_sessions_and_client_metrics(broker),
+        expire_client_state(broker),
         client_memory::measure(broker),
     );
 }
@@ -87,7 +89,8 @@ pub(super) fn watch_handovers(broker: &Broker, delta: &MetadataDelta) {
     });
 }
 
-async fn expire_sessions_and_client_metrics(broker: &Arc<Broker>) {
+/// Periodically expires idle fetch sessions and clients' metrics.
+async fn expire_client_state(broker: &Arc<Broker>) {
     let holdings = &broker.replicas.counters().holdings;
     loop {
         tokio::time::sleep(CLIENT_STATE_EXPIRY_CHECK_INTERVAL).await;
@@ -98,14 +101,14 @@ async fn expire_sessions_and_client_metrics(broker: &Arc<Broker>) {
         if holdings.total(Kind::MetricSeries).count > 0 {
             let own = broker.clone();
             broker
-                .aside
+                .long_requests
                 .run_job(move |_| async move { own.client_metrics.expire_instances() })
                 .await;
         }
     }
 }
 
-async fn run_periodically(broker: &Broker, (first, interval): (Duration, Duration), chore: Chore) {
+async fn run_periodically(broker: &Broker, first: Duration, interval: Duration, chore: Chore) {
     let mut wait = first;
     loop {
         tokio::time::sleep(wait.max(Duration::from_millis(1))).await;

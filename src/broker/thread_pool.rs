@@ -1,6 +1,6 @@
-//! Thread pools for CPU work that may take too long for a request thread (data core), such as validating a highly compressed batch.
+//! Thread pools for CPU work that may take too long for a data core, such as validating a highly compressed batch.
 //!
-//! The cost of such work is not known in advance, so it is tried with growing budgets. The request thread stops once it has used up
+//! The cost of such work is not known in advance, so it is tried with growing budgets. The data core stops once it has used up
 //! [`FIRST_ATTEMPT_BUDGET`]. The pool for short work then starts over with a larger budget. If that is also too small, the pool for long
 //! work runs the job without a limit. Short work therefore never queues behind a job with an unlimited budget.
 //!
@@ -15,6 +15,9 @@ use std::time::Duration;
 
 use ottla_platform::sync::{Condvar, Mutex};
 use tokio::sync::oneshot;
+
+/// The name of this module's logger. Operators' settings refer to it, so it keeps the module's former path.
+const LOG_TARGET: &str = "ottla_broker::workers";
 
 /// How much CPU work a job, such as validating a batch, may do before it has to move to the worker pools. That much work takes less
 /// than a millisecond. One unit is roughly the cost of decompressing one byte of LZ4, as in [`ottla_storage::validate::check`].
@@ -55,9 +58,9 @@ impl WorkerPools {
         &self,
         mut attempt: impl FnMut(usize) -> Option<T> + Send + 'static,
     ) -> T {
-        for (line, work_max) in [(&self.short, SHORT_WORK_BUDGET), (&self.long, usize::MAX)] {
+        for (pool, work_max) in [(&self.short, SHORT_WORK_BUDGET), (&self.long, usize::MAX)] {
             let (answer, answered) = oneshot::channel();
-            line.push(Box::new(move || {
+            pool.push(Box::new(move || {
                 if !answer.is_closed() {
                     let done = attempt(work_max);
                     let _ = answer.send((done, attempt));
@@ -79,7 +82,7 @@ pub(crate) struct ThreadPool {
     name: &'static str,
     thread_count_max: usize,
     niceness: i32,
-    shared: Arc<JobQueue>,
+    queue: Arc<JobQueue>,
 }
 
 #[derive(Debug, Default)]
@@ -107,23 +110,23 @@ impl std::fmt::Debug for State {
 
 impl ThreadPool {
     pub(crate) fn new(name: &'static str, thread_count_max: usize, niceness: i32) -> Self {
-        let shared = Arc::default();
+        let queue = Arc::default();
         Self {
             name,
             thread_count_max,
             niceness,
-            shared,
+            queue,
         }
     }
 
     pub(crate) fn push(&self, job: Job) {
-        let mut state = self.shared.lock_state();
+        let mut state = self.queue.lock_state();
         state.jobs.push_back(job);
         if state.jobs.len() > state.idle_count && state.thread_count < self.thread_count_max {
             match self.start_thread() {
                 Ok(()) => state.thread_count += 1,
                 Err(error) => {
-                    tracing::warn!(%error, "could not start a thread for {}", self.name);
+                    tracing::warn!(target: LOG_TARGET, %error, "could not start a thread for {}", self.name);
                     if state.thread_count == 0 {
                         // No thread exists to run the jobs, so run them here, although that blocks the caller.
                         let jobs = std::mem::take(&mut state.jobs);
@@ -137,18 +140,18 @@ impl ThreadPool {
             }
         }
         drop(state);
-        self.shared.pushed.notify_one();
+        self.queue.pushed.notify_one();
     }
 
     fn start_thread(&self) -> std::io::Result<()> {
-        let (shared, niceness) = (self.shared.clone(), self.niceness);
+        let (queue, niceness) = (self.queue.clone(), self.niceness);
         let work = move || {
             if niceness > 0
                 && let Err(error) = ottla_platform::process::lower_thread_priority(niceness)
             {
-                tracing::debug!(%error, "could not give way to other threads");
+                tracing::debug!(target: LOG_TARGET, %error, "could not give way to other threads");
             }
-            shared.run_jobs();
+            queue.run_jobs();
         };
         let thread = thread::Builder::new().name(self.name.to_owned());
         thread.spawn(work).map(drop)
@@ -157,8 +160,8 @@ impl ThreadPool {
 
 impl Drop for ThreadPool {
     fn drop(&mut self) {
-        self.shared.lock_state().is_closed = true;
-        self.shared.pushed.notify_all();
+        self.queue.lock_state().is_closed = true;
+        self.queue.pushed.notify_all();
     }
 }
 
@@ -207,9 +210,9 @@ mod tests {
 
     #[test]
     fn unfinished_work_is_retried_with_a_larger_budget() {
-        let workers = WorkerPools::default();
+        let pools = WorkerPools::default();
         let mut given = Vec::new();
-        let done = block_on(workers.run_with_growing_budget(move |work_max| {
+        let done = block_on(pools.run_with_growing_budget(move |work_max| {
             given.push(work_max);
             (work_max > SHORT_WORK_BUDGET).then(|| given.clone())
         }));
@@ -219,15 +222,15 @@ mod tests {
     /// Short work runs even while all threads for long work are busy.
     #[test]
     fn long_work_does_not_delay_short_work() {
-        let workers = Arc::new(WorkerPools::default());
+        let pools = Arc::new(WorkerPools::default());
         let mut releases = Vec::new();
         let (begun, all_begun) = sync_channel(LONG_WORK_THREADS_MAX);
         for _ in 0..LONG_WORK_THREADS_MAX * 2 {
             let (release, released) = sync_channel::<()>(0);
             releases.push(release);
-            let (workers, begun) = (workers.clone(), begun.clone());
+            let (pools, begun) = (pools.clone(), begun.clone());
             thread::spawn(move || {
-                block_on(workers.run_with_growing_budget(move |work_max| {
+                block_on(pools.run_with_growing_budget(move |work_max| {
                     if work_max == SHORT_WORK_BUDGET {
                         return None;
                     }
@@ -241,17 +244,17 @@ mod tests {
             all_begun.recv_timeout(Duration::from_secs(20)).unwrap();
         }
         assert_eq!(
-            block_on(workers.run_with_growing_budget(Some)),
+            block_on(pools.run_with_growing_budget(Some)),
             SHORT_WORK_BUDGET
         );
     }
 
     #[test]
     fn a_queued_job_is_skipped_if_its_caller_stopped_waiting() {
-        let workers = WorkerPools::default();
+        let pools = WorkerPools::default();
         let is_begun = Arc::new(AtomicBool::new(false));
         let begin = is_begun.clone();
-        let mut dropped = Box::pin(workers.run_with_growing_budget(move |_| {
+        let mut dropped = Box::pin(pools.run_with_growing_budget(move |_| {
             begin.store(true, Ordering::Release);
             Some(())
         }));
@@ -260,7 +263,7 @@ mod tests {
         let released = Arc::new(Mutex::new(released));
         for _ in 0..SHORT_WORK_THREADS_MAX {
             let released = released.clone();
-            workers.short.push(Box::new(move || {
+            pools.short.push(Box::new(move || {
                 released.lock().recv().unwrap();
             }));
         }
@@ -270,7 +273,7 @@ mod tests {
         for _ in 0..SHORT_WORK_THREADS_MAX {
             release.send(()).unwrap();
         }
-        block_on(workers.run_with_growing_budget(Some));
+        block_on(pools.run_with_growing_budget(Some));
         assert!(!is_begun.load(Ordering::Acquire));
     }
 }

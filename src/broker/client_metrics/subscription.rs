@@ -1,7 +1,7 @@
-//! Combines the subscriptions that match a client into its *terms*: which metrics it must push, and how often. Pure: it uses no I/O and no
+//! Combines the subscriptions that match a client into its *merged subscription*: which metrics it must push, and how often. Pure: it uses no I/O and no
 //! clock.
 //!
-//! The terms depend on no per-node state, so a client can usually switch nodes without sending `GetTelemetrySubscriptions` again.
+//! The merged subscription depends on no per-node state, so a client can usually switch nodes without sending `GetTelemetrySubscriptions` again.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};

@@ -112,8 +112,8 @@ impl FetchQueue {
 mod tests {
     use super::*;
 
-    fn enqueue_with_flow_control(line: &mut FetchQueue, in_flight: u32) -> u64 {
-        line.enqueue(Some(Grant {
+    fn enqueue_with_flow_control(queue: &mut FetchQueue, in_flight: u32) -> u64 {
+        queue.enqueue(Some(Grant {
             fetch_count: 3,
             bytes: 100,
             in_flight,
@@ -122,47 +122,48 @@ mod tests {
 
     #[test]
     fn a_full_byte_window_delays_responses_until_the_follower_confirms_receipt() {
-        let mut line = FetchQueue::default();
+        let mut queue = FetchQueue::default();
         let [first, second, third] =
-            [0, 1, 2].map(|in_flight| enqueue_with_flow_control(&mut line, in_flight));
-        assert!(line.may_read_now(first) && !line.may_read_now(second));
-        line.mark_oldest_fetch_answered(60);
-        assert!(line.may_read_now(second));
-        line.mark_oldest_fetch_answered(60);
-        enqueue_with_flow_control(&mut line, 3);
+            [0, 1, 2].map(|in_flight| enqueue_with_flow_control(&mut queue, in_flight));
+        assert!(queue.may_read_now(first) && !queue.may_read_now(second));
+        queue.mark_oldest_fetch_answered(60);
+        assert!(queue.may_read_now(second));
+        queue.mark_oldest_fetch_answered(60);
+        enqueue_with_flow_control(&mut queue, 3);
         assert!(
-            !line.may_read_now(third),
+            !queue.may_read_now(third),
             "the follower has taken no answer yet"
         );
-        enqueue_with_flow_control(&mut line, 3);
-        assert!(line.may_read_now(third));
+        enqueue_with_flow_control(&mut queue, 3);
+        assert!(queue.may_read_now(third));
     }
 
     #[test]
     fn an_overfull_queue_is_within_its_limit_again_after_one_answer() {
-        let mut line = FetchQueue::default();
+        let mut queue = FetchQueue::default();
         for in_flight in 0..4 {
-            assert!(!line.has_too_many_fetches());
-            enqueue_with_flow_control(&mut line, in_flight);
+            assert!(!queue.has_too_many_fetches());
+            enqueue_with_flow_control(&mut queue, in_flight);
         }
-        assert!(line.has_too_many_fetches());
-        line.mark_oldest_fetch_answered(0);
-        assert!(!line.has_too_many_fetches());
+        assert!(queue.has_too_many_fetches());
+        queue.mark_oldest_fetch_answered(0);
+        assert!(!queue.has_too_many_fetches());
     }
 
     #[test]
     fn a_fetch_without_flow_control_supersedes_earlier_fetches() {
-        let mut line = FetchQueue::default();
-        let [_, second] = [0, 1].map(|in_flight| enqueue_with_flow_control(&mut line, in_flight));
+        let mut queue = FetchQueue::default();
+        let [_, second] = [0, 1].map(|in_flight| enqueue_with_flow_control(&mut queue, in_flight));
         assert!(
-            line.poll_may_read(second, false, Waker::noop())
+            queue
+                .poll_may_read(second, false, Waker::noop())
                 .is_pending()
         );
-        let plain = line.enqueue(None);
+        let plain = queue.enqueue(None);
         assert_eq!(
-            line.poll_may_read(second, false, Waker::noop()),
+            queue.poll_may_read(second, false, Waker::noop()),
             Poll::Ready(false)
         );
-        assert!(line.may_read_now(plain));
+        assert!(queue.may_read_now(plain));
     }
 }

@@ -1,5 +1,5 @@
-//! Defines `SharePartition`, which is named after Kafka's class and is also called a *lender* in this code. It holds one share group's
-//! delivery state in one partition (a `Window`), and the queue of sessions that wait for records. All data threads share it.
+//! Defines `SharePartition`, which is named after Kafka's class . It holds one share group's
+//! delivery state in one partition (a `Window`), and the queue of sessions that wait for records. All data cores share it.
 //!
 //! New records wake only one waiting fetch. That fetch wakes the next fetch if records are left. So the cost of an append does not grow
 //! with the number of members.
@@ -29,14 +29,14 @@ pub(super) struct SharePartition {
     pub(super) group: GroupId,
     pub(super) replica: Arc<Replica>,
     /// Wakes the driver, the background task that saves changes and expires locks.
-    pub(super) work: Notify,
+    pub(super) driver_wakeup: Notify,
     /// Whether the background task has a short timer running, and so will save new changes soon without being woken.
     /// The task updates this flag before each check for changes.
     pub(super) is_lingering: AtomicBool,
     /// Why the last attempt to write dead letters failed. `None` if it succeeded, or if no letters are pending.
     pub(super) dead_letter_error: Mutex<Option<String>>,
     /// Wakes the requests that wait for a save.
-    saves: Notify,
+    save_finished: Notify,
     me: Weak<Self>,
     state: Mutex<State>,
 }
@@ -83,23 +83,23 @@ impl SharePartition {
         replica: &Arc<Replica>,
     ) -> Arc<Self> {
         let key = (group.clone(), replica.key());
-        let mut lenders = cx.broker.shares.lenders.lock();
-        if let Some(lender) = lenders.get(&key) {
-            let mut state = lender.state.lock();
+        let mut share_partitions = cx.broker.shares.share_partitions.lock();
+        if let Some(share_partition) = share_partitions.get(&key) {
+            let mut state = share_partition.state.lock();
             if !matches!(state.phase, Phase::Ended(_)) {
                 state.session_count += 1;
                 drop(state);
-                lender.request_save_even_if_unchanged();
-                return lender.clone();
+                share_partition.request_save_even_if_unchanged();
+                return share_partition.clone();
             }
         }
-        let lender = Arc::new_cyclic(|me| Self {
+        let share_partition = Arc::new_cyclic(|me| Self {
             group: group.clone(),
             replica: replica.clone(),
-            work: Notify::new(),
+            driver_wakeup: Notify::new(),
             is_lingering: AtomicBool::new(false),
             dead_letter_error: Mutex::default(),
-            saves: Notify::new(),
+            save_finished: Notify::new(),
             me: me.clone(),
             state: Mutex::new(State {
                 phase: Phase::Loading,
@@ -109,15 +109,15 @@ impl SharePartition {
                 waiting_sessions: VecDeque::new(),
             }),
         });
-        lenders.insert(key, lender.clone());
-        drop(lenders);
-        driver::spawn(cx, lender.clone());
-        lender
+        share_partitions.insert(key, share_partition.clone());
+        drop(share_partitions);
+        driver::spawn(cx, share_partition.clone());
+        share_partition
     }
 
     pub(super) fn detach_session(&self) {
         self.state.lock().session_count -= 1;
-        self.work.notify_one();
+        self.driver_wakeup.notify_one();
     }
 
     pub(super) fn dequeue_session(&self, inbox: &Arc<ReadyPartitionInbox>) {
@@ -139,7 +139,7 @@ impl SharePartition {
 
     /// Returns the offset at which a share fetch should read, or the reason why it cannot read. If there are no records yet, the session
     /// is queued to be notified of new ones, and the partition is removed from `inbox`, the session's list of partitions to check.
-    pub(super) fn check_for_records_or_enqueue_session(
+    pub(super) fn poll_availability(
         &self,
         inbox: &Arc<ReadyPartitionInbox>,
         rules: ShareRules,
@@ -147,10 +147,10 @@ impl SharePartition {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.rules, rules) != rules {
             // The group's settings have changed. Wake the background task, because a retry delay may now end earlier.
-            self.work.notify_one();
+            self.driver_wakeup.notify_one();
         }
-        let prospect = self.availability(&state);
-        if matches!(prospect, Availability::Nothing | Availability::Loading) {
+        let availability = self.availability(&state);
+        if matches!(availability, Availability::Nothing | Availability::Loading) {
             inbox.remove_partition(self.partition_key());
             if !state
                 .waiting_sessions
@@ -160,7 +160,7 @@ impl SharePartition {
                 state.waiting_sessions.push_back(inbox.clone());
             }
         }
-        prospect
+        availability
     }
 
     /// Checks for available records. The caller holds the mutex of `state`. If there are no records, it can therefore add a session to
@@ -193,9 +193,12 @@ impl SharePartition {
                 Availability::Nothing | Availability::Loading
             )
         {
-            while state.waiting_sessions.pop_front().is_some_and(|inbox| {
-                !inbox.add_partition_and_wake_fetch(self.partition_key(), self.me.clone())
-            }) {}
+            while state
+                .waiting_sessions
+                .pop_front()
+                .is_some_and(|inbox| !inbox.mark_ready(self.partition_key(), self.me.clone()))
+            {
+            }
         }
     }
 
@@ -232,7 +235,7 @@ impl SharePartition {
         act: impl FnOnce(&mut Window, &ShareRules) -> T,
     ) -> Option<T> {
         let result = self.update_delivery_state(act);
-        self.work.notify_one();
+        self.driver_wakeup.notify_one();
         result
     }
 
@@ -244,7 +247,7 @@ impl SharePartition {
     ) -> Option<T> {
         let result = self.update_delivery_state(act);
         if !self.is_lingering.load(Ordering::SeqCst) {
-            self.work.notify_one();
+            self.driver_wakeup.notify_one();
         }
         result
     }
@@ -252,7 +255,7 @@ impl SharePartition {
     /// Wakes the background task to save `revision` now, unless that revision is already saved.
     pub(super) fn request_save_of(&self, revision: Revision) {
         if self.state.lock().saved < revision {
-            self.work.notify_one();
+            self.driver_wakeup.notify_one();
         }
     }
 
@@ -263,7 +266,7 @@ impl SharePartition {
         deadline: MonoMillis,
     ) -> Result<(), Refusal> {
         loop {
-            let saved = self.saves.notified();
+            let saved = self.save_finished.notified();
             match &*self.state.lock() {
                 state if state.saved >= revision => return Ok(()),
                 State {
@@ -278,7 +281,7 @@ impl SharePartition {
             {
                 let message = "The group's coordinator has not confirmed the acknowledgement in time. The records may be delivered again.";
                 // Report the timeout as `NotLeaderOrFollower`. Any other retriable code would make clients resend the acknowledgement,
-                // which would then be rejected as a duplicate.
+                // which would then be refused as a duplicate.
                 return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message));
             }
         }
@@ -287,15 +290,15 @@ impl SharePartition {
     pub(super) fn mark_saved(&self, revision: Revision) {
         self.update_delivery_state(|window, _| window.saved(revision));
         self.state.lock().saved = revision;
-        self.saves.notify_waiters();
+        self.save_finished.notify_waiters();
     }
 
     pub(super) fn start_serving(&self, epoch: LeaderEpoch, window: Window) {
-        self.enter_phase_and_wake_all(&mut self.state.lock(), Phase::Serving(epoch, window));
+        self.enter_phase(&mut self.state.lock(), Phase::Serving(epoch, window));
     }
 
     pub(super) fn stop_serving(&self, refusal: Option<Refusal>) {
-        self.enter_phase_and_wake_all(&mut self.state.lock(), Phase::Ended(refusal));
+        self.enter_phase(&mut self.state.lock(), Phase::Ended(refusal));
     }
 
     /// Enters `Phase::Ended` and returns `true` if no session is attached and no work is pending.
@@ -311,12 +314,13 @@ impl SharePartition {
         is_idle
     }
 
-    fn enter_phase_and_wake_all(&self, state: &mut State, phase: Phase) {
+    /// Changes the phase, and wakes all sessions and requests that are waiting.
+    fn enter_phase(&self, state: &mut State, phase: Phase) {
         state.phase = phase;
         for inbox in state.waiting_sessions.drain(..) {
-            inbox.add_partition_and_wake_fetch(self.partition_key(), Weak::new());
+            inbox.mark_ready(self.partition_key(), Weak::new());
         }
-        self.saves.notify_waiters();
+        self.save_finished.notify_waiters();
     }
 
     fn partition_key(&self) -> TopicIdPartition {
@@ -328,7 +332,7 @@ impl SharePartition {
 impl Watch for SharePartition {
     fn changed(&self, change: Change) {
         if change.is_other {
-            self.work.notify_one();
+            self.driver_wakeup.notify_one();
         }
         if change.for_consumers() > 0 {
             self.wake_next_fetch();

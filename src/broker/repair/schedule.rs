@@ -40,16 +40,16 @@ impl RepairSchedule {
         let mut before = std::mem::take(&mut self.damaged);
         self.waiting.clear();
         for (key, holes) in damaged {
-            let unchanged = before.remove(&key).filter(|turn| turn.holes == holes);
-            let turn = unchanged.unwrap_or(ScheduledRepair {
+            let unchanged = before.remove(&key).filter(|repair| repair.holes == holes);
+            let repair = unchanged.unwrap_or(ScheduledRepair {
                 holes,
                 backoff: BACKOFF,
                 due: MonoMillis::ZERO,
             });
             if !self.running.contains(&key) {
-                self.waiting.insert((turn.due, key));
+                self.waiting.insert((repair.due, key));
             }
-            self.damaged.insert(key, turn);
+            self.damaged.insert(key, repair);
         }
     }
 
@@ -62,22 +62,22 @@ impl RepairSchedule {
         self.next_attempt_time().filter(|due| *due <= now)?;
         let (_, key) = self.waiting.pop_first()?;
         self.running.insert(key);
-        let turn = self.damaged.get(&key);
-        Some((key, turn.map_or(0, |turn| turn.backoff.failures())))
+        let repair = self.damaged.get(&key);
+        Some((key, repair.map_or(0, |repair| repair.backoff.failures())))
     }
 
     pub(super) fn finish_attempt(&mut self, key: ReplicaKey, has_repaired: bool, now: MonoMillis) {
         self.running.remove(&key);
-        let Some(turn) = self.damaged.get_mut(&key) else {
+        let Some(repair) = self.damaged.get_mut(&key) else {
             return;
         };
         if has_repaired {
-            turn.backoff.reset();
+            repair.backoff.reset();
         } else {
-            turn.backoff.fail();
+            repair.backoff.fail();
         }
-        turn.due = now.saturating_add(turn.backoff.pause());
-        self.waiting.insert((turn.due, key));
+        repair.due = now.saturating_add(repair.backoff.pause());
+        self.waiting.insert((repair.due, key));
     }
 }
 
@@ -99,31 +99,31 @@ pub(super) mod tests {
 
     #[test]
     fn the_retry_pause_grows_until_the_missing_ranges_change() {
-        let (mut turns, mut now, mut pauses) =
+        let (mut schedule, mut now, mut pauses) =
             (RepairSchedule::default(), MonoMillis::ZERO, Vec::new());
         for failures in 0..8 {
-            turns.set_damaged_replicas(replica_with_hole(10));
-            assert_eq!(turns.start_due_attempt(now), Some((KEY, failures)));
-            turns.finish_attempt(KEY, false, now);
-            assert_eq!(turns.start_due_attempt(now), None);
-            let due = turns.next_attempt_time().unwrap();
+            schedule.set_damaged_replicas(replica_with_hole(10));
+            assert_eq!(schedule.start_due_attempt(now), Some((KEY, failures)));
+            schedule.finish_attempt(KEY, false, now);
+            assert_eq!(schedule.start_due_attempt(now), None);
+            let due = schedule.next_attempt_time().unwrap();
             pauses.push(due.since(now).as_millis());
             now = due;
         }
         assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000]);
-        turns.set_damaged_replicas(replica_with_hole(15));
-        assert_eq!(turns.start_due_attempt(MonoMillis::ZERO), Some((KEY, 0)));
+        schedule.set_damaged_replicas(replica_with_hole(15));
+        assert_eq!(schedule.start_due_attempt(MonoMillis::ZERO), Some((KEY, 0)));
     }
 
     #[test]
     fn repair_attempts_never_overlap_and_stop_once_the_replica_is_repaired() {
-        let mut turns = RepairSchedule::default();
-        turns.set_damaged_replicas(replica_with_hole(10));
-        assert!(turns.start_due_attempt(MonoMillis::ZERO).is_some());
-        turns.set_damaged_replicas(replica_with_hole(15));
-        assert_eq!(turns.next_attempt_time(), None);
-        turns.set_damaged_replicas(BTreeMap::new());
-        turns.finish_attempt(KEY, true, MonoMillis::ZERO);
-        assert_eq!(turns.next_attempt_time(), None);
+        let mut schedule = RepairSchedule::default();
+        schedule.set_damaged_replicas(replica_with_hole(10));
+        assert!(schedule.start_due_attempt(MonoMillis::ZERO).is_some());
+        schedule.set_damaged_replicas(replica_with_hole(15));
+        assert_eq!(schedule.next_attempt_time(), None);
+        schedule.set_damaged_replicas(BTreeMap::new());
+        schedule.finish_attempt(KEY, true, MonoMillis::ZERO);
+        assert_eq!(schedule.next_attempt_time(), None);
     }
 }

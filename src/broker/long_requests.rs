@@ -21,6 +21,9 @@ use super::context::{Body, ConnectionContext, Context};
 use super::core::Core;
 use super::reply::{CloseReason, Holding, Reply, Response};
 
+/// The name of this module's logger. Operators' settings refer to it, so it keeps the module's former path.
+const LOG_TARGET: &str = "ottla_broker::aside";
+
 const THREAD_COUNT_MAX: usize = 4;
 /// The most requests that can be queued for one thread.
 const QUEUED_JOBS_MAX: usize = 128;
@@ -38,7 +41,7 @@ pub(super) struct LongRequestPool {
 
 #[derive(Clone, Debug)]
 struct PoolThread {
-    requests: mpsc::Sender<Job>,
+    jobs: mpsc::Sender<Job>,
     /// The number of jobs that are queued or running on this thread.
     count: Arc<AtomicUsize>,
 }
@@ -53,7 +56,7 @@ struct OffloadedRequest {
     version: i16,
     correlation_id: i32,
     client_id: Option<Box<str>>,
-    unanswered: Option<ControllerError>,
+    forward_error: Option<ControllerError>,
     holding: Option<Holding>,
     body: Body,
     answer: oneshot::Sender<FinalReply>,
@@ -71,7 +74,7 @@ impl LongRequestPool {
     /// Calls `handle` for the request on a thread of the pool, or on the current thread if starting a thread fails.
     pub(crate) async fn handle_request(cx: Context, body: Body, handle: RequestHandler) -> Reply {
         let (answer, answered) = oneshot::channel();
-        let asked = OffloadedRequest {
+        let request = OffloadedRequest {
             handle,
             broker: cx.broker.clone(),
             connection: ConnectionContext::clone(&cx.connection),
@@ -79,20 +82,20 @@ impl LongRequestPool {
             version: cx.version,
             correlation_id: cx.correlation_id,
             client_id: cx.client_id.as_deref().map(Box::from),
-            unanswered: cx.unanswered,
+            forward_error: cx.forward_error,
             holding: cx.holding.clone(),
             body,
             answer,
         };
-        match cx.broker.aside.pick_or_start_thread() {
+        match cx.broker.long_requests.pick_or_start_thread() {
             Ok(thread) => {
                 thread
-                    .submit_job(Box::new(|core| Box::pin(asked.handle_and_reply(core))))
+                    .submit_job(Box::new(|core| Box::pin(request.handle_and_reply(core))))
                     .await;
             }
             Err(error) => {
-                tracing::warn!(%error, "could not start a thread for long requests");
-                return handle(cx, asked.body).settled().await;
+                tracing::warn!(target: LOG_TARGET, %error, "could not start a thread for long requests");
+                return handle(cx, request.body).settled().await;
             }
         }
         match answered.await {
@@ -142,14 +145,14 @@ impl LongRequestPool {
 impl PoolThread {
     async fn submit_job(&self, job: Job) {
         // This cannot fail, because the thread exits only after the last sender is dropped.
-        if let Ok(room) = self.requests.reserve().await {
+        if let Ok(room) = self.jobs.reserve().await {
             self.count.fetch_add(1, Ordering::AcqRel);
             room.send(job);
         }
     }
 
     fn start() -> std::io::Result<Self> {
-        let (requests, asked) = mpsc::channel(QUEUED_JOBS_MAX);
+        let (jobs, receiver) = mpsc::channel(QUEUED_JOBS_MAX);
         let count = Arc::<AtomicUsize>::default();
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -157,15 +160,15 @@ impl PoolThread {
         let answered = count.clone();
         let thread = std::thread::Builder::new().name("long-requests".to_owned());
         thread.spawn(move || {
-            LocalSet::new().block_on(&runtime, run_jobs(asked, answered));
+            LocalSet::new().block_on(&runtime, run_jobs(receiver, answered));
         })?;
-        Ok(Self { requests, count })
+        Ok(Self { jobs, count })
     }
 }
 
-async fn run_jobs(mut requests: mpsc::Receiver<Job>, count: Arc<AtomicUsize>) {
+async fn run_jobs(mut jobs: mpsc::Receiver<Job>, count: Arc<AtomicUsize>) {
     let core = Core::start();
-    while let Some(job) = requests.recv().await {
+    while let Some(job) = jobs.recv().await {
         let (core, count) = (core.clone(), count.clone());
         tokio::task::spawn_local(async move {
             job(core).await;
@@ -184,7 +187,7 @@ impl OffloadedRequest {
             version: self.version,
             correlation_id: self.correlation_id,
             client_id: self.client_id.map(Rc::from),
-            unanswered: self.unanswered,
+            forward_error: self.forward_error,
             holding: self.holding,
         };
         let mut answer = self.answer;

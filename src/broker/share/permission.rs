@@ -1,14 +1,14 @@
-//! Decides whether it is this broker's turn to deliver records to a member of a share group. Pure: it uses no I/O and no clock.
+//! Decides whether this broker has permission to deliver records to a member of a share group. Pure: it uses no I/O and no clock.
 //!
 //! Some clients fetch from all leaders at once and merge the responses. Lock timeouts then run while the records wait in the client, and a
 //! record that must be delivered alone ends up in one poll with other records. So before a broker delivers, it asks the other brokers
-//! for permission. That request is a *bid*.
+//! for permission.
 //!
-//! - A broker may object to a bid while the member is processing records from the objecting broker (see `CrossBrokerDeliveryMode`).
-//! - A broker also objects if it has a conflicting bid of its own, and its last turn was before the bidder's.
-//! - A broker that agrees to a conflicting bid loses its own pending bid, and must bid again. So two conflicting bids never both succeed.
-//! - Brokers stop bidding for a member that keeps acknowledging quickly, so fast consumers cause no extra requests.
-//! - A turn is not a lock that must be released. A lost message can cause a redelivery, but cannot block a member.
+//! - A broker may object to a request while the member is processing records from the objecting broker (see `CrossBrokerDeliveryMode`).
+//! - A broker also objects if it has a conflicting request of its own, and it last had permission before the asking broker did.
+//! - A broker that agrees to a conflicting request loses its own pending request, and must ask again. So two conflicting requests never both succeed.
+//! - Brokers stop asking about a member that keeps acknowledging quickly, so fast consumers cause no extra requests.
+//! - A permission is not a lock that must be released. A lost message can cause a redelivery, but cannot block a member.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ impl CrossBrokerDeliveryMode {
     pub(super) fn from_code(code: i8) -> Option<Self> {
         [Self::Together, Self::InTurn, Self::Isolated]
             .into_iter()
-            .find(|care| *care as i8 == code)
+            .find(|mode| *mode as i8 == code)
     }
 }
 
@@ -59,7 +59,7 @@ impl CrossBrokerDeliveryMode {
 pub(super) struct DeliveryPermissionRequest {
     pub(super) last_turn: i64,
     pub(super) broker: i32,
-    pub(super) care: CrossBrokerDeliveryMode,
+    pub(super) mode: CrossBrokerDeliveryMode,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub(super) enum PermissionAnswer {
     Busy,
     /// The asking broker must wait, because this broker also wants to deliver records and has priority. This broker should now ask
     /// again for its own permission to deliver.
-    Outbid,
+    Outranked,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -78,7 +78,7 @@ enum PermissionPhase {
     #[default]
     Idle,
     Waiting {
-        bid: DeliveryPermissionRequest,
+        request: DeliveryPermissionRequest,
         has_yielded: bool,
     },
     Lending(CrossBrokerDeliveryMode),
@@ -86,24 +86,24 @@ enum PermissionPhase {
 
 /// This broker's state for one member, used to agree with the other brokers on which broker delivers records to the member next.
 #[derive(Debug, Default)]
-pub(super) struct DeliveryTurnState {
+pub(super) struct DeliveryPermissionState {
     phase: PermissionPhase,
     /// When the other brokers last allowed this broker to deliver, as a Lamport timestamp. If two brokers ask for permission at the same
     /// time and their requests conflict, the broker with the lower `last_turn` goes first.
     last_turn: i64,
     highest_seen: i64,
-    /// Whether, since this broker last won a turn, another broker has asked that its deliveries to the member be kept apart from this
+    /// Whether, since this broker last got permission, another broker has asked that its deliveries to the member be kept apart from this
     /// broker's. If so, this broker must ask for permission even for a delivery in the mode `CrossBrokerDeliveryMode::Together`.
     is_contested: bool,
-    failed_bids: u32,
-    smooth_fetches: u32,
+    refusal_count: u32,
+    fast_fetch_count: u32,
     /// The delivery mode of the latest fetch that delivered records. The next two fields describe the same fetch.
     lent_with: CrossBrokerDeliveryMode,
     lent_at: MonoMillis,
     awaits_acknowledgement: bool,
 }
 
-impl DeliveryTurnState {
+impl DeliveryPermissionState {
     /// Returns the request with which to ask the other brokers for permission to deliver records, or `None` if no permission is needed.
     /// `is_rationed` means that the next record has failed so often that its fetch is limited to one or a few records.
     pub(super) fn request_permission_if_needed(
@@ -111,52 +111,55 @@ impl DeliveryTurnState {
         broker: i32,
         is_rationed: bool,
     ) -> Option<DeliveryPermissionRequest> {
-        let care = if is_rationed {
+        let mode = if is_rationed {
             CrossBrokerDeliveryMode::Isolated
-        } else if self.smooth_fetches < FAST_FETCHES_TO_STOP_ASKING_PEERS {
+        } else if self.fast_fetch_count < FAST_FETCHES_TO_STOP_ASKING_PEERS {
             CrossBrokerDeliveryMode::InTurn
         } else {
             CrossBrokerDeliveryMode::Together
         };
-        if matches!(self.phase, PermissionPhase::Lending(won) if won >= care) {
+        if matches!(self.phase, PermissionPhase::Lending(won) if won >= mode) {
             return None;
         }
-        if care == CrossBrokerDeliveryMode::Together && !self.is_contested {
-            self.phase = PermissionPhase::Lending(care);
+        if mode == CrossBrokerDeliveryMode::Together && !self.is_contested {
+            self.phase = PermissionPhase::Lending(mode);
             return None;
         }
-        let bid = DeliveryPermissionRequest {
+        let request = DeliveryPermissionRequest {
             last_turn: self.last_turn,
             broker,
-            care,
+            mode,
         };
         self.phase = PermissionPhase::Waiting {
-            bid,
+            request,
             has_yielded: false,
         };
-        Some(bid)
+        Some(request)
     }
 
     /// Called after this broker has asked the other brokers for permission to deliver records to a member. `has_objection` says whether
     /// any of them objected. Returns whether this broker may now deliver.
     pub(super) fn finish_permission_request(&mut self, has_objection: bool) -> bool {
         match self.phase {
-            PermissionPhase::Waiting { bid, has_yielded } if !has_yielded && !has_objection => {
-                self.phase = PermissionPhase::Lending(bid.care);
+            PermissionPhase::Waiting {
+                request,
+                has_yielded,
+            } if !has_yielded && !has_objection => {
+                self.phase = PermissionPhase::Lending(request.mode);
                 self.last_turn = self.last_turn.max(self.highest_seen).saturating_add(1);
                 self.is_contested = false;
-                self.failed_bids = 0;
+                self.refusal_count = 0;
                 true
             }
             _ => {
-                self.failed_bids = RETRY_PAUSE_STEPS_MAX.min(self.failed_bids + 1);
+                self.refusal_count = RETRY_PAUSE_STEPS_MAX.min(self.refusal_count + 1);
                 false
             }
         }
     }
 
     pub(super) fn permission_retry_pause(&self) -> Duration {
-        RETRY_PAUSE_STEP * self.failed_bids
+        RETRY_PAUSE_STEP * self.refusal_count
     }
 
     /// Drops this broker's permission to deliver, or its pending request for it. Called when the fetch ends or has nothing to deliver.
@@ -170,8 +173,8 @@ impl DeliveryTurnState {
         holding: LockedRecordsKind,
     ) -> PermissionAnswer {
         self.highest_seen = self.highest_seen.max(other.last_turn);
-        self.is_contested |= other.care > CrossBrokerDeliveryMode::Together;
-        let is_busy = match (holding, self.lent_with.max(other.care)) {
+        self.is_contested |= other.mode > CrossBrokerDeliveryMode::Together;
+        let is_busy = match (holding, self.lent_with.max(other.mode)) {
             (LockedRecordsKind::Nothing, _)
             | (LockedRecordsKind::Records, CrossBrokerDeliveryMode::Together) => false,
             (LockedRecordsKind::Records, CrossBrokerDeliveryMode::InTurn) => {
@@ -184,15 +187,17 @@ impl DeliveryTurnState {
             return PermissionAnswer::Busy;
         }
         let conflicts =
-            |own: CrossBrokerDeliveryMode| own.max(other.care) > CrossBrokerDeliveryMode::Together;
+            |own: CrossBrokerDeliveryMode| own.max(other.mode) > CrossBrokerDeliveryMode::Together;
         match self.phase {
             PermissionPhase::Lending(own) if conflicts(own) => PermissionAnswer::Busy,
-            PermissionPhase::Waiting { bid, .. } if conflicts(bid.care) && bid < other => {
-                PermissionAnswer::Outbid
+            PermissionPhase::Waiting { request, .. }
+                if conflicts(request.mode) && request < other =>
+            {
+                PermissionAnswer::Outranked
             }
-            PermissionPhase::Waiting { bid, .. } if conflicts(bid.care) => {
+            PermissionPhase::Waiting { request, .. } if conflicts(request.mode) => {
                 self.phase = PermissionPhase::Waiting {
-                    bid,
+                    request,
                     has_yielded: true,
                 };
                 PermissionAnswer::Agreed
@@ -203,22 +208,22 @@ impl DeliveryTurnState {
 
     /// Notes that a fetch has delivered records. `has_repeats` says whether any of them was a redelivery.
     pub(super) fn note_delivery(&mut self, now: MonoMillis, has_repeats: bool) {
-        if let PermissionPhase::Lending(care) = self.phase {
-            self.lent_with = care;
+        if let PermissionPhase::Lending(mode) = self.phase {
+            self.lent_with = mode;
         }
         self.lent_at = now;
         self.awaits_acknowledgement = true;
-        self.smooth_fetches = if has_repeats {
+        self.fast_fetch_count = if has_repeats {
             0
         } else {
-            self.smooth_fetches.saturating_add(1)
+            self.fast_fetch_count.saturating_add(1)
         };
     }
 
     pub(super) fn note_acknowledgement(&mut self, now: MonoMillis, lock_duration: Duration) {
         self.awaits_acknowledgement = false;
         if now.since(self.lent_at) > lock_duration / SLOW_ACK_THRESHOLD_DIVISOR {
-            self.smooth_fetches = 0;
+            self.fast_fetch_count = 0;
         }
     }
 }
@@ -230,28 +235,28 @@ mod tests {
     const LOCK_DURATION: Duration = Duration::from_secs(30);
 
     /// Simulates a fetch to which no other broker objects. Returns whether this broker had to ask the others for permission.
-    fn simulate_fetch(turns: &mut DeliveryTurnState, has_repeats: bool) -> bool {
-        let has_bid = turns.request_permission_if_needed(1, false).is_some();
-        assert!(!has_bid || turns.finish_permission_request(false));
-        turns.note_delivery(MonoMillis::ZERO, has_repeats);
-        turns.release_permission();
-        has_bid
+    fn simulate_fetch(state: &mut DeliveryPermissionState, has_repeats: bool) -> bool {
+        let has_asked = state.request_permission_if_needed(1, false).is_some();
+        assert!(!has_asked || state.finish_permission_request(false));
+        state.note_delivery(MonoMillis::ZERO, has_repeats);
+        state.release_permission();
+        has_asked
     }
 
-    fn state_after_fast_fetches() -> DeliveryTurnState {
-        let mut turns = DeliveryTurnState::default();
+    fn state_after_fast_fetches() -> DeliveryPermissionState {
+        let mut state = DeliveryPermissionState::default();
         for _ in 0..FAST_FETCHES_TO_STOP_ASKING_PEERS {
-            assert!(simulate_fetch(&mut turns, false));
+            assert!(simulate_fetch(&mut state, false));
         }
-        assert!(!simulate_fetch(&mut turns, false));
-        turns
+        assert!(!simulate_fetch(&mut state, false));
+        state
     }
 
-    fn request_from_other_broker(care: CrossBrokerDeliveryMode) -> DeliveryPermissionRequest {
+    fn request_from_other_broker(mode: CrossBrokerDeliveryMode) -> DeliveryPermissionRequest {
         DeliveryPermissionRequest {
             last_turn: 0,
             broker: 2,
-            care,
+            mode,
         }
     }
 
@@ -266,8 +271,8 @@ mod tests {
             request_from_other_broker(CrossBrokerDeliveryMode::InTurn),
             LockedRecordsKind::Nothing,
         );
-        for mut turns in [slow, failing, contested] {
-            assert!(simulate_fetch(&mut turns, false));
+        for mut state in [slow, failing, contested] {
+            assert!(simulate_fetch(&mut state, false));
         }
         assert!(
             state_after_fast_fetches()
@@ -278,7 +283,7 @@ mod tests {
 
     #[test]
     fn permission_to_deliver_is_refused_while_the_member_is_busy_with_earlier_records() {
-        for (holding, is_acknowledged, care, expected) in [
+        for (holding, is_acknowledged, mode, expected) in [
             (
                 LockedRecordsKind::Nothing,
                 false,
@@ -316,14 +321,14 @@ mod tests {
                 PermissionAnswer::Busy,
             ),
         ] {
-            let mut turns = state_after_fast_fetches();
+            let mut state = state_after_fast_fetches();
             if is_acknowledged {
-                turns.note_acknowledgement(MonoMillis::ZERO, LOCK_DURATION);
+                state.note_acknowledgement(MonoMillis::ZERO, LOCK_DURATION);
             }
             assert_eq!(
-                turns.answer_permission_request(request_from_other_broker(care), holding),
+                state.answer_permission_request(request_from_other_broker(mode), holding),
                 expected,
-                "{holding:?} {care:?}"
+                "{holding:?} {mode:?}"
             );
         }
     }
@@ -333,20 +338,23 @@ mod tests {
     #[test]
     fn exactly_one_of_two_competing_brokers_may_deliver_in_every_interleaving() {
         for order in (0..64_usize).filter(|it| it.count_ones() == 3) {
-            let mut brokers = [DeliveryTurnState::default(), DeliveryTurnState::default()];
-            let mut bids = [None; 2];
+            let mut brokers = [
+                DeliveryPermissionState::default(),
+                DeliveryPermissionState::default(),
+            ];
+            let mut requests = [None; 2];
             let mut answers = [None; 2];
             let mut winners = 0;
             for at in (0..6_u32).map(|step| (order >> step) & 1) {
-                match (bids[at], answers[at]) {
+                match (requests[at], answers[at]) {
                     (None, _) => {
-                        bids[at] =
+                        requests[at] =
                             brokers[at].request_permission_if_needed(at.try_into().unwrap(), false);
                     }
-                    (Some(bid), None) => {
+                    (Some(request), None) => {
                         answers[at] = Some(
                             brokers[1 - at]
-                                .answer_permission_request(bid, LockedRecordsKind::Nothing),
+                                .answer_permission_request(request, LockedRecordsKind::Nothing),
                         );
                     }
                     (_, answer) => {
@@ -363,19 +371,19 @@ mod tests {
 
     #[test]
     fn the_broker_that_delivered_most_recently_yields_to_the_other() {
-        let mut turns = DeliveryTurnState::default();
-        turns.request_permission_if_needed(1, false);
+        let mut state = DeliveryPermissionState::default();
+        state.request_permission_if_needed(1, false);
         assert_eq!(
-            turns.answer_permission_request(
+            state.answer_permission_request(
                 request_from_other_broker(CrossBrokerDeliveryMode::InTurn),
                 LockedRecordsKind::Nothing
             ),
-            PermissionAnswer::Outbid
+            PermissionAnswer::Outranked
         );
-        simulate_fetch(&mut turns, false);
-        turns.request_permission_if_needed(1, false);
+        simulate_fetch(&mut state, false);
+        state.request_permission_if_needed(1, false);
         assert_eq!(
-            turns.answer_permission_request(
+            state.answer_permission_request(
                 request_from_other_broker(CrossBrokerDeliveryMode::InTurn),
                 LockedRecordsKind::Nothing
             ),
