@@ -211,6 +211,7 @@ impl Cache {
 
     fn evict(&mut self, place: Place) -> Option<Stored> {
         let mut entry = self.entries.remove(&place)?;
+        debug_assert!(!entry.is_busy, "the chunk is being downloaded or verified");
         let stored = entry.stored.take();
         if entry.usage != ChunkUsage::Passed && self.evicted.len() < REMEMBERED_EVICTIONS_MAX {
             self.evicted.insert(place, entry);

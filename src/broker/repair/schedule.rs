@@ -67,6 +67,7 @@ impl RepairSchedule {
     }
 
     pub(super) fn finish_attempt(&mut self, key: ReplicaKey, has_repaired: bool, now: MonoMillis) {
+        debug_assert!(self.running.contains(&key), "no attempt was started");
         self.running.remove(&key);
         let Some(repair) = self.damaged.get_mut(&key) else {
             return;

@@ -86,6 +86,7 @@ impl MissingRangeSearch {
 
     /// Records the answer to the last [`Step::Ask`].
     pub(super) fn record_answer(&mut self, answer: Answer) {
+        debug_assert!(self.answers.len() < self.donors.len(), "no donor was asked");
         match answer {
             // Treat an answer that does not advance the search as no answer. Otherwise the search would loop forever.
             Answer::Supplied { end: next }
