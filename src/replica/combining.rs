@@ -91,12 +91,7 @@ impl<E> Queue<E> {
         self.requests.push_back((size, event));
     }
 
-    fn pop_events_for_one_writer_call(
-        &mut self,
-        requests_too: bool,
-        turn_bytes: usize,
-        turn: &mut Vec<E>,
-    ) {
+    fn pop_turn(&mut self, requests_too: bool, turn_bytes: usize, turn: &mut Vec<E>) {
         if turn.capacity() == 0 {
             turn.reserve_exact(self.completions.len());
         }
@@ -176,21 +171,21 @@ impl<E, W: Writer<E>> Combining<E, W> {
     /// Processes events until the queue is empty, or holds only requests that the writer does not accept yet. Returns at once if another
     /// thread holds the lock.
     pub fn run(&self) {
-        while self.try_lock_and_process_events(true, usize::MAX) {}
+        while self.try_run_turns(true, usize::MAX) {}
     }
 
-    /// Like `run`, but processes at most `turn_count` groups of events. Returns `true` if it stopped with work left. The caller must then
+    /// Like `run`, but processes at most `turn_count` turns. Returns `true` if it stopped with work left. The caller must then
     /// arrange for some thread to process the rest.
     #[must_use]
     pub fn run_for(&self, turn_count: usize) -> bool {
-        self.try_lock_and_process_events(true, turn_count)
+        self.try_run_turns(true, turn_count)
     }
 
     /// Processes the queued *completions*, which are all events except clients' requests. Does nothing if another thread holds the lock.
     /// Returns `true` if the caller must arrange for a thread to process the remaining events.
     #[must_use]
     pub fn run_completions(&self) -> bool {
-        self.try_lock_and_process_events(false, 1)
+        self.try_run_turns(false, 1)
     }
 
     /// Like [`Self::run_completions`], but waits for the lock. When it returns, every event that was queued before the call has been
@@ -198,16 +193,16 @@ impl<E, W: Writer<E>> Combining<E, W> {
     #[cfg(not(loom))]
     #[must_use]
     pub(crate) fn run_completions_blocking(&self) -> bool {
-        self.process_events_and_unlock(lock(&self.writer.0), false, 1)
+        self.run_turns(lock(&self.writer.0), false, 1)
     }
 
-    fn try_lock_and_process_events(&self, requests_too: bool, turn_count: usize) -> bool {
+    fn try_run_turns(&self, requests_too: bool, turn_count: usize) -> bool {
         let locked = self.writer.try_lock();
-        locked
-            .is_some_and(|locked| self.process_events_and_unlock(locked, requests_too, turn_count))
+        locked.is_some_and(|locked| self.run_turns(locked, requests_too, turn_count))
     }
 
-    fn process_events_and_unlock(
+    /// Runs at most `turn_count` turns, and releases the lock. Returns whether work remains.
+    fn run_turns(
         &self,
         mut locked: impl std::ops::DerefMut<Target = WriterState<E, W>>,
         requests_too: bool,
@@ -215,8 +210,7 @@ impl<E, W: Writer<E>> Combining<E, W> {
     ) -> bool {
         let WriterState { writer, events } = &mut *locked;
         for _ in 0..turn_count {
-            let waiting =
-                self.take_events_and_wakers(requests_too && writer.accepts_requests(), events);
+            let waiting = self.take_turn(requests_too && writer.accepts_requests(), events);
             waiting.into_iter().for_each(Waker::wake);
             if events.is_empty() {
                 break;
@@ -229,9 +223,10 @@ impl<E, W: Writer<E>> Combining<E, W> {
         self.has_work(accepts_requests)
     }
 
-    fn take_events_and_wakers(&self, requests_too: bool, turn: &mut Vec<E>) -> Vec<Waker> {
+    /// Moves the events of one turn into `turn`. Returns the wakers of the submitters that may now find room.
+    fn take_turn(&self, requests_too: bool, turn: &mut Vec<E>) -> Vec<Waker> {
         let mut queue = lock(&self.queue);
-        queue.pop_events_for_one_writer_call(requests_too, self.limits.turn_bytes, turn);
+        queue.pop_turn(requests_too, self.limits.turn_bytes, turn);
         if turn.is_empty() {
             Vec::new()
         } else {
@@ -379,7 +374,7 @@ mod tests {
         )
     }
 
-    fn events_per_writer_call(combining: &Combining<u32, RecordingWriter>) -> Vec<Vec<u32>> {
+    fn recorded_turns(combining: &Combining<u32, RecordingWriter>) -> Vec<Vec<u32>> {
         combining.writer.try_lock().unwrap().writer.turns.clone()
     }
 
@@ -390,7 +385,7 @@ mod tests {
             combining.submit(size, event).unwrap();
         }
         combining.run();
-        assert_eq!(events_per_writer_call(&combining), [vec![1, 2], vec![3]]);
+        assert_eq!(recorded_turns(&combining), [vec![1, 2], vec![3]]);
     }
 
     #[test]
@@ -406,7 +401,7 @@ mod tests {
         combining.run();
         assert!(combining.poll_submit(1, &mut event, waker).is_ready());
         combining.run();
-        assert_eq!(events_per_writer_call(&combining), [vec![1, 2, 3], vec![4]]);
+        assert_eq!(recorded_turns(&combining), [vec![1, 2, 3], vec![4]]);
     }
 
     #[test]
@@ -415,7 +410,7 @@ mod tests {
         combining.submit(1000, 1).unwrap();
         assert_eq!(combining.submit(1, 2), Err(2));
         combining.run();
-        assert_eq!(events_per_writer_call(&combining), [vec![1]]);
+        assert_eq!(recorded_turns(&combining), [vec![1]]);
     }
 
     #[test]
@@ -425,14 +420,11 @@ mod tests {
         combining.submit(40, 2).unwrap();
         combining.complete(7);
         assert!(combining.run_completions());
-        assert_eq!(events_per_writer_call(&combining), [vec![7]]);
+        assert_eq!(recorded_turns(&combining), [vec![7]]);
         assert!(combining.run_for(1));
-        assert_eq!(events_per_writer_call(&combining), [vec![7], vec![1]]);
+        assert_eq!(recorded_turns(&combining), [vec![7], vec![1]]);
         assert!(!combining.run_for(1));
-        assert_eq!(
-            events_per_writer_call(&combining),
-            [vec![7], vec![1], vec![2]]
-        );
+        assert_eq!(recorded_turns(&combining), [vec![7], vec![1], vec![2]]);
     }
 
     #[test]
@@ -440,14 +432,11 @@ mod tests {
         let combining = queue_with_small_limits(true);
         combining.submit(1, 1).unwrap();
         combining.run();
-        assert!(events_per_writer_call(&combining).is_empty());
+        assert!(recorded_turns(&combining).is_empty());
         combining.complete(7);
         combining.run();
         combining.complete(1000);
         combining.run();
-        assert_eq!(
-            events_per_writer_call(&combining),
-            [vec![7], vec![1000], vec![1]]
-        );
+        assert_eq!(recorded_turns(&combining), [vec![7], vec![1000], vec![1]]);
     }
 }

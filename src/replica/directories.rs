@@ -29,11 +29,11 @@ use super::placement::InDoubt;
 use super::repair::DamagedReplicas;
 use super::{OpenFailure, OpenedLog, Replica, ReplicaKey};
 
-/// The log directories of a node.
+/// The data directories of a node.
 #[derive(Debug)]
 pub(crate) struct Directories {
     dirs: Vec<Arc<LogDir>>,
-    in_doubt: Arc<InDoubt>,
+    pending_reports: Arc<InDoubt>,
     planned: Mutex<UncreatedLogPlacements>,
     /// The directories that `AlterReplicaLogDirs` has requested for replicas that this broker did not have yet.
     requested: Mutex<BTreeMap<ReplicaKey, DirectoryId>>,
@@ -42,7 +42,7 @@ pub(crate) struct Directories {
     /// A cache of empty `LogView`s by leader epoch, shared by the partitions that have never been written to.
     unwritten: Mutex<BTreeMap<Option<LeaderEpoch>, Weak<LogView>>>,
     pub(crate) damaged: DamagedReplicas,
-    breaches: Mutex<BTreeMap<ReplicaKey, InvariantViolation>>,
+    violations: Mutex<BTreeMap<ReplicaKey, InvariantViolation>>,
     feature_level: AtomicU16,
 }
 
@@ -99,9 +99,9 @@ pub(crate) fn replica_key(log: LogKey) -> Option<ReplicaKey> {
 }
 
 /// Sends a request to a directory's I/O thread and waits for the result. Returns `None` if that thread has exited.
-pub(crate) fn call_io_thread_and_wait<T: Send + 'static>(ask: impl FnOnce(Done<T>)) -> Option<T> {
+pub(crate) fn call_io_thread<T: Send + 'static>(send_request: impl FnOnce(Done<T>)) -> Option<T> {
     let (result, answer) = mpsc::sync_channel(1);
-    ask(Box::new(move |outcome| {
+    send_request(Box::new(move |outcome| {
         // The send cannot fail, because the caller is waiting for the result.
         let _ = result.send(outcome);
     }));
@@ -112,14 +112,14 @@ impl Directories {
     pub(crate) fn new(dirs: Vec<Arc<LogDir>>) -> Arc<Self> {
         Arc::new(Self {
             dirs,
-            in_doubt: Arc::default(),
+            pending_reports: Arc::default(),
             planned: Mutex::default(),
             requested: Mutex::default(),
             hanging: Mutex::default(),
             cordoned: Mutex::default(),
             unwritten: Mutex::default(),
             damaged: DamagedReplicas::default(),
-            breaches: Mutex::default(),
+            violations: Mutex::default(),
             feature_level: AtomicU16::new(0),
         })
     }
@@ -152,11 +152,11 @@ impl Directories {
     pub(crate) fn lock_invariant_violations(
         &self,
     ) -> MutexGuard<'_, BTreeMap<ReplicaKey, InvariantViolation>> {
-        self.breaches.lock()
+        self.violations.lock()
     }
 
     pub(crate) fn pending_directory_reports(&self) -> &InDoubt {
-        &self.in_doubt
+        &self.pending_reports
     }
 
     pub(crate) fn find_by_id(&self, id: DirectoryId) -> Option<&Arc<LogDir>> {
@@ -224,7 +224,7 @@ impl Directories {
     /// Sets the replica's data directory, unless it already has one. The first choice is the directory that holds its log, and the second
     /// is the directory that the metadata name. If the metadata name none, this broker tries to choose one. The replica may still have no
     /// directory afterwards.
-    pub(crate) fn assign_directory_if_possible(&self, replica: &Replica) {
+    pub(crate) fn try_assign_directory(&self, replica: &Replica) {
         if replica.directory().is_some() {
             return;
         }
@@ -252,7 +252,7 @@ impl Directories {
         replica: &Replica,
         is_led: bool,
     ) -> Result<&Arc<LogDir>, OpenFailure> {
-        self.assign_directory_if_possible(replica);
+        self.try_assign_directory(replica);
         if replica.directory().is_none() {
             // Either the replica's directory is unknown or lost, or the replica is new and no directory can accept it now. Choosing
             // another directory means starting an empty log. Only a follower may do that, and only if no directory has failed, because
@@ -314,7 +314,7 @@ impl Directories {
 
     /// Queues the replica for a check of whether its directory must be reported to the controller.
     pub(crate) fn queue_directory_report(&self, key: ReplicaKey) {
-        self.in_doubt.add_and_notify([key]);
+        self.pending_reports.add_replicas([key]);
     }
 
     /// Returns the view of a log that has never been written to. If `leader_epoch` is given, that epoch starts at offset 0 in the view.
@@ -338,7 +338,7 @@ impl Directories {
         config: Arc<LogConfig>,
         is_led: bool,
     ) -> OpenStatus {
-        let Some(dir) = self.resolve_directory_or_post_failure(&replica, is_led) else {
+        let Some(dir) = self.directory_for_opening(&replica, is_led) else {
             return OpenStatus::UnderWay;
         };
         if dir.log(log_key(replica.key())).is_none() && dir.failure().is_none() {
@@ -353,17 +353,13 @@ impl Directories {
 
     /// Creates and opens the log of a replica that does not have one yet.
     pub(crate) fn create_log(self: &Arc<Self>, replica: Arc<Replica>, config: Arc<LogConfig>) {
-        if let Some(dir) = self.resolve_directory_or_post_failure(&replica, true) {
+        if let Some(dir) = self.directory_for_opening(&replica, true) {
             self.open_or_create_log_in(&dir, replica, config);
         }
     }
 
     /// Returns the replica's directory. If there is none, reports the failure to the replica and returns `None`.
-    fn resolve_directory_or_post_failure(
-        &self,
-        replica: &Replica,
-        is_led: bool,
-    ) -> Option<Arc<LogDir>> {
+    fn directory_for_opening(&self, replica: &Replica, is_led: bool) -> Option<Arc<LogDir>> {
         let home = self.resolve_directory(replica, is_led).cloned();
         home.map_err(|failure| {
             if failure == OpenFailure::Offline {
@@ -437,7 +433,7 @@ impl Directories {
         replica: &Replica,
         config: Arc<LogConfig>,
     ) -> Result<OpenedLog, OpenFailure> {
-        match call_io_thread_and_wait(|done| home.open(log_key(replica.key()), config, done)) {
+        match call_io_thread(|done| home.open(log_key(replica.key()), config, done)) {
             Some(Ok(log)) => Ok(self.on_opened(home, replica, log)),
             Some(Err(error)) => {
                 let failure = to_open_failure(&error);
@@ -473,7 +469,7 @@ impl Directories {
 
     /// Closes a log that has gone offline, or whose deleted topic can still be restored. The files stay for now, but a later deletion needs
     /// the log to be closed. Does nothing if the whole directory has failed.
-    pub(crate) fn close_log_unless_directory_failed(&self, replica: &Replica, log: PartitionLog) {
+    pub(crate) fn close_kept_log(&self, replica: &Replica, log: PartitionLog) {
         let home = replica.directory().and_then(|id| self.find_by_id(id));
         if home.is_some_and(|dir| dir.failure().is_none()) {
             self.close_log(replica, log, || ());
@@ -518,7 +514,7 @@ impl Directories {
         let Some(dir) = home.filter(|dir| log.is_some() || dir.log(log_key(key)).is_some()) else {
             return;
         };
-        evict_log((dir, log_key(key)), log, eviction, delay, ());
+        evict_log(dir, log_key(key), log, eviction, delay, ());
     }
 }
 

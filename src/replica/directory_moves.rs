@@ -93,10 +93,10 @@ struct MoveRequest {
 }
 
 impl MoveTable {
-    fn future_replica_mut(&mut self, wanted: MoveRequest) -> Option<&mut FutureReplica> {
+    fn future_replica_mut(&mut self, request: MoveRequest) -> Option<&mut FutureReplica> {
         self.wanted
-            .get_mut(&wanted.key)
-            .filter(|future| future.number == wanted.number)
+            .get_mut(&request.key)
+            .filter(|future| future.number == request.number)
     }
 
     fn remove(&mut self, key: ReplicaKey) {
@@ -165,22 +165,22 @@ impl DirectoryMoves {
     }
 
     /// Removes a move that has ended, unless a newer move of the replica has replaced it.
-    fn remove_ended_move(&self, wanted: MoveRequest) {
+    fn remove_ended_move(&self, request: MoveRequest) {
         let mut moves = self.moves.lock();
-        if moves.future_replica_mut(wanted).is_some() {
-            moves.remove(wanted.key);
+        if moves.future_replica_mut(request).is_some() {
+            moves.remove(request.key);
         }
     }
 
-    fn should_continue_move(&self, wanted: MoveRequest) -> bool {
+    fn should_continue_move(&self, request: MoveRequest) -> bool {
         let mut moves = self.moves.lock();
-        !moves.is_shutting_down && moves.future_replica_mut(wanted).is_some()
+        !moves.is_shutting_down && moves.future_replica_mut(request).is_some()
     }
 
     /// Records that the move's copy is about to replace the original log. Returns false if the move has been cancelled or replaced.
-    fn try_begin_switch_to_copy(&self, wanted: MoveRequest) -> bool {
+    fn try_begin_switch_to_copy(&self, request: MoveRequest) -> bool {
         let mut moves = self.moves.lock();
-        moves.switching = moves.future_replica_mut(wanted).map(|_| wanted);
+        moves.switching = moves.future_replica_mut(request).map(|_| request);
         moves.switching.is_some()
     }
 
@@ -190,10 +190,7 @@ impl DirectoryMoves {
 
     /// Removes and returns the moves that have started or ended. Each tuple holds the replica, the destination directory, and whether the
     /// move is still wanted. The parameter `but` excludes one replica, whose moves are left for a later call.
-    fn take_started_and_ended_moves(
-        &self,
-        but: Option<ReplicaKey>,
-    ) -> Vec<(ReplicaKey, DirectoryId, bool)> {
+    fn take_changed_moves(&self, but: Option<ReplicaKey>) -> Vec<(ReplicaKey, DirectoryId, bool)> {
         let MoveTable {
             wanted, changed, ..
         } = &mut *self.moves.lock();
@@ -234,8 +231,8 @@ impl DirectoryMoves {
         (!moves.is_shutting_down).then_some(wanted)
     }
 
-    fn record_progress(&self, wanted: MoveRequest, size_bytes: u64, copied_end: Offset) {
-        if let Some(future) = self.moves.lock().future_replica_mut(wanted) {
+    fn record_progress(&self, request: MoveRequest, size_bytes: u64, copied_end: Offset) {
+        if let Some(future) = self.moves.lock().future_replica_mut(request) {
             (future.size_bytes, future.copied_end) = (size_bytes, copied_end);
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! The driver runs on whichever thread holds the partition's lock, and handles events in groups called *turns*.
 //!
-//! - Each turn first changes the log, then publishes a snapshot for readers (the *view*), and finally answers the requests.
+//! - Each turn first changes the log, then publishes the *view* for readers, and finally answers the requests.
 //! - Requests that the log cannot accept yet wait here in order, and are dropped at their deadlines.
 //! - Decisions about requests and about the log belong in the core. The driver only carries them out.
 
@@ -20,7 +20,6 @@ use ottla_telemetry::counters::Counters;
 use ottla_telemetry::traffic::ReplicaTraffic;
 use tokio::sync::oneshot;
 
-use super::agenda::{Chore, ReplicaDueTimes};
 use super::combining;
 use super::core::effect::{
     self, Effect, Effects, FollowerFetch, FollowerMetadata, LeaderMetadata, Refusal,
@@ -37,16 +36,17 @@ use super::last_fetches::LastFetches;
 use super::producer_holds::ProducerIdAccounting;
 use super::replicas::Outbound;
 use super::request::{AskedBy, Batch, DeleteRecords, Done, Produce, Request, RequestError, Writer};
+use super::schedule::{Chore, ReplicaDueTimes};
 use super::settings::PartitionConfig;
 use super::view::PublishedView;
 use super::{OpenFailure, OpenedLog, Replica};
 
 mod append;
-mod chores;
 mod flush;
 mod follow;
 mod log;
 mod mirror;
+mod periodic_work;
 mod publish;
 mod remove;
 mod repair;
@@ -71,9 +71,9 @@ pub(crate) enum Event {
     /// Asks the driver to open the log.
     Open,
     /// Asks the driver to create the files of a log that has never been written to.
-    Make,
+    CreateLog,
     /// Asks the driver to send its log through the given channel, so that the receiver can move the log to another data directory.
-    Depart(LogSender),
+    HandOutLog(LogSender),
     /// The I/O thread has opened the log, or could not.
     Opened(Box<Result<OpenedLog, OpenFailure>>),
     /// Asks the driver to fill a damaged range of offsets with another replica's records, or to give the range up as lost.
@@ -81,7 +81,7 @@ pub(crate) enum Event {
     /// The I/O thread has tried to reopen the log after a repair. The flag says whether the repair succeeded.
     Repaired(Box<Result<OpenedLog, OpenFailure>>, bool),
     /// The metadata give this broker the role of leader or follower.
-    Play(AssignedRole),
+    AssignRole(AssignedRole),
     /// A follower has asked for records.
     FollowerFetch(FollowerFetch),
     /// This follower has received the leader's fetch response.
@@ -118,7 +118,7 @@ impl Event {
     /// Whether the leader must look at its followers' fetch offsets again after this event, even if they are unchanged. For example, the
     /// same offset may now qualify a follower for the ISR. Fetch sessions skip unchanged partitions, so after such an event the driver
     /// publishes the partition as changed.
-    fn requires_recheck_of_fetch_offsets(&self) -> bool {
+    fn needs_fetch_recheck(&self) -> bool {
         matches!(
             self,
             Self::IsrAnswered(..) | Self::FollowerGone(..) | Self::Configure(_)
@@ -164,18 +164,18 @@ pub(crate) struct Driver {
     counters: Arc<Counters>,
     traffic: Arc<ReplicaTraffic>,
     /// The role that the replica will take once its log is ready.
-    part: Option<AssignedRole>,
+    pending_role: Option<AssignedRole>,
     /// The high watermark that was stored on disk when the log was opened.
     opened_high_watermark: Offset,
     /// The end of the records that the log still has from before a clean stop. It is 0 after a crash.
     end_at_clean_stop: Offset,
-    asked: HashMap<RequestTicket, PendingRequest>,
+    pending_requests: HashMap<RequestTicket, PendingRequest>,
     next_ticket: u64,
     /// The requests that wait for the log to open, or for the disk to catch up.
     waiting: WaitingRequests,
     /// The writes that wait for a handover. They arrived before those in `waiting`.
     held: Option<Box<WaitingRequests>>,
-    turn: EventGroupState,
+    turn: TurnState,
     /// The replica's role state in the view that was last published to readers.
     published_state: Option<RoleState>,
     /// The log's start and end offsets, as this replica last published them to readers while it was the leader.
@@ -190,16 +190,16 @@ pub(crate) struct Driver {
     /// The producer state of the records in tiered storage. A follower keeps it here until its local log start has reached the end of
     /// those records, and then merges it into the log's own producer state.
     earlier_producers: Option<Box<ProducerStates>>,
-    producer_holds: ProducerIdAccounting,
+    producer_accounting: ProducerIdAccounting,
     /// Shared with the guards of batches, which report failures from any thread.
     pub(crate) first_batches: Arc<Mutex<FirstBatchCheck>>,
-    entries: ReplicaDueTimes,
+    due_times: ReplicaDueTimes,
     last_fetches: Arc<LastFetches>,
 }
 
 /// The working state of the current turn, which handles one group of queued events. It is kept between turns to reuse its allocations.
 #[derive(Debug, Default)]
-struct EventGroupState {
+struct TurnState {
     effects: Effects,
     /// The batch about which the state machine is deciding. It is taken from here if it may be appended.
     offered: Option<Batch>,
@@ -223,12 +223,12 @@ impl combining::Writer<Event> for Driver {
                 self.append_pending_batches(now);
             }
             self.turn.may_have_changed_log |= event.may_make_expiry_earlier();
-            self.turn.is_changed |= event.requires_recheck_of_fetch_offsets();
+            self.turn.is_changed |= event.needs_fetch_recheck();
             self.handle_event(now, event);
         }
         self.append_pending_batches(now);
-        self.apply_remote_producers_and_pending_role(now);
-        self.start_due_repair_and_publish_damage(now);
+        self.resume_tiered_work(now);
+        self.handle_damage(now);
         self.flush_if_durable(now);
         self.report_producer_count();
         self.publish_view();
@@ -236,7 +236,7 @@ impl combining::Writer<Event> for Driver {
         self.release_held_writes(now);
         self.queue_resume_if_unblocked();
         self.publish_write_progress(now);
-        self.schedule_periodic_tasks();
+        self.schedule_periodic_work();
     }
 }
 
@@ -248,7 +248,8 @@ impl Driver {
         core: Partition,
         config: Arc<PartitionConfig>,
         traffic: Arc<ReplicaTraffic>,
-        (entries, last_fetches): (ReplicaDueTimes, Arc<LastFetches>),
+        due_times: ReplicaDueTimes,
+        last_fetches: Arc<LastFetches>,
         outbound: &Outbound,
     ) -> Self {
         Self {
@@ -262,14 +263,14 @@ impl Driver {
             clock: outbound.clock.clone(),
             counters: outbound.counters.clone(),
             traffic,
-            part: None,
+            pending_role: None,
             opened_high_watermark: Offset::ZERO,
             end_at_clean_stop: Offset::ZERO,
-            asked: HashMap::new(),
+            pending_requests: HashMap::new(),
             next_ticket: 0,
             waiting: WaitingRequests::default(),
             held: None,
-            turn: EventGroupState::default(),
+            turn: TurnState::default(),
             published_state: None,
             published_bounds: (Offset::ZERO, Offset::ZERO),
             published_last_stable: Offset::ZERO,
@@ -277,9 +278,9 @@ impl Driver {
             flush_requested_at: None,
             may_have_foreign_producers: true,
             earlier_producers: None,
-            producer_holds: ProducerIdAccounting::default(),
+            producer_accounting: ProducerIdAccounting::default(),
             first_batches: Arc::default(),
-            entries,
+            due_times,
             last_fetches,
         }
     }
@@ -298,20 +299,20 @@ impl Driver {
             }
             Event::Resume => self.resume_waiting_requests(now),
             Event::Open => self.open_log_if_closed(now),
-            Event::Make => self.start_creating_log_if_due(now),
-            Event::Depart(taker) => self.hand_out_log_for_move(&taker),
+            Event::CreateLog => self.start_creating_log_if_due(now),
+            Event::HandOutLog(taker) => self.hand_out_log_for_move(&taker),
             Event::Opened(result) => self.on_log_opened(now, *result),
-            Event::Repair(order) => self.handle_repair_request(now, *order),
+            Event::Repair(request) => self.handle_repair_request(now, *request),
             Event::Repaired(result, is_done) => {
                 self.on_log_opened(now, *result);
                 self.on_repaired(now, is_done);
             }
-            Event::Play(part) => self.assign_role(now, part),
+            Event::AssignRole(role) => self.assign_role(now, role),
             Event::FollowerFetch(fetch) => {
                 self.last_fetches.record_fetch(fetch.follower, now);
                 // Invariant R12: ignore the fetch if the follower's log starts later than this leader's log, and so lacks records that
                 // the leader still has. If those records have expired, the leader first tries to delete them too.
-                if self.delete_expired_and_check_records_below(now, fetch.log_start) {
+                if self.expiry_leaves_records_below(now, fetch.log_start) {
                     return;
                 }
                 // An old fetch that arrives late, for example from an abandoned connection, can lower the follower's recorded progress.
@@ -320,8 +321,8 @@ impl Driver {
                 self.run_state_machine(now, effect::Event::FollowerFetch(fetch));
             }
             Event::FromLeader(answer) => self.apply_fetch_response(now, *answer),
-            Event::Mirror(asked) => self.handle_mirror_request(now, *asked),
-            Event::Tiered(told) => self.handle_tier_message(now, *told),
+            Event::Mirror(request) => self.handle_mirror_request(now, *request),
+            Event::Tiered(message) => self.handle_tiered_storage_message(now, *message),
             Event::IsrAnswered(partition_epoch, answer) => self.run_state_machine(
                 now,
                 effect::Event::IsrAnswered {
@@ -332,7 +333,7 @@ impl Driver {
             Event::FollowerGone(id, since) => {
                 self.run_state_machine(now, effect::Event::FollowerGone(id, since));
             }
-            Event::Chore(chore) => self.run_periodic_task(now, chore),
+            Event::Chore(chore) => self.run_periodic_work(now, chore),
             Event::Configure(config) => self.configure(now, config),
             Event::Log(event) => self.handle_log_event(now, event),
             Event::Tick => {
@@ -345,7 +346,7 @@ impl Driver {
             Event::Producers(to) => {
                 let producers = match &mut self.log {
                     Log::Open(log) => log.is_ready().then(|| log.producers().clone()),
-                    Log::Unwritten(_) | Log::Making => Some(ProducerStates::new(Offset::ZERO)),
+                    Log::Unwritten(_) | Log::Creating => Some(ProducerStates::new(Offset::ZERO)),
                     _ => None,
                 };
                 if let Some(producers) = producers {
@@ -357,10 +358,10 @@ impl Driver {
             Event::Unflushed(to) => _ = to.send(self.unflushed_offsets()),
             Event::Offline => self.stop_replica(now, effect::Event::Offline, LogActionOnStop::Keep),
             Event::Evict(eviction, refusal) => {
-                let disposal = eviction
-                    .decide_delete_or_rename()
+                let action = eviction
+                    .decide_handling()
                     .map_or(LogActionOnStop::Keep, |_| LogActionOnStop::Evict(eviction));
-                self.stop_replica(now, effect::Event::Stop(refusal), disposal);
+                self.stop_replica(now, effect::Event::Stop(refusal), action);
                 if let Some(replica) = self.replica.upgrade() {
                     self.directories
                         .lock_invariant_violations()
@@ -380,7 +381,7 @@ impl Driver {
         // If the log cannot be opened or created, report a storage error rather than "not the leader". The latter would only make the
         // client refresh its metadata and come straight back to this broker.
         let is_unavailable = match &self.log {
-            Log::Unavailable => matches!(self.part, Some(AssignedRole::Lead(_))),
+            Log::Unavailable => matches!(self.pending_role, Some(AssignedRole::Lead(_))),
             Log::Unwritten(_) => request.is_produce() && self.is_leader(),
             _ => false,
         };
@@ -395,7 +396,7 @@ impl Driver {
                 deadline,
                 by,
             }) => {
-                let author = match batch.writer {
+                let origin = match batch.writer {
                     Writer::Client => WriteOrigin::Client,
                     Writer::Marker(_) => WriteOrigin::Marker,
                     Writer::Coordinator(epoch, _) | Writer::Verified(epoch, _) => {
@@ -408,7 +409,7 @@ impl Driver {
                     now,
                     effect::Event::Produce {
                         ticket,
-                        author,
+                        origin,
                         acks,
                         deadline,
                     },
@@ -448,7 +449,8 @@ impl Driver {
     fn register_request(&mut self, by: AskedBy) -> RequestTicket {
         let ticket = RequestTicket(self.next_ticket);
         self.next_ticket += 1;
-        self.asked.insert(ticket, PendingRequest { by, done: None });
+        self.pending_requests
+            .insert(ticket, PendingRequest { by, done: None });
         ticket
     }
 
@@ -487,19 +489,15 @@ impl Driver {
             Effect::StartEpoch(leader_epoch) => {
                 self.turn.is_changed = true;
                 self.may_have_foreign_producers = true;
-                if let Some(epoch) = self
-                    .core
-                    .policy()
-                    .leader_epoch_unless_mirrored(leader_epoch)
-                {
-                    // `assign_epoch` fails if the log has a later epoch. `go_offline_if_invariant_broken` then stops the replica (invariant
+                if let Some(epoch) = self.core.policy().epoch_to_record(leader_epoch) {
+                    // `assign_epoch` fails if the log has a later epoch. `enforce_invariants` then stops the replica (invariant
                     // R5).
                     self.with_log(|log| _ = log.assign_epoch(epoch));
                 }
             }
-            // The result is not needed: `remove_records_or_go_offline` handles a permanent failure, and a later fetch retries a failed
+            // The result is not needed: `remove_records` handles a permanent failure, and a later fetch retries a failed
             // truncation.
-            Effect::Remove(removal) => drop(self.remove_records_or_go_offline(now, &removal)),
+            Effect::Remove(removal) => drop(self.remove_records(now, &removal)),
             Effect::ProposeIsr {
                 leader_epoch,
                 partition_epoch,
@@ -530,19 +528,18 @@ impl Driver {
         self.turn.is_changed = true;
         if let Log::Open(log) = &self.log {
             let bounds = log_bounds(log);
-            self.core
-                .mark_followers_caught_up_before_append(bounds.end, |follower| {
-                    self.last_fetches.last_fetch_time(follower)
-                });
+            self.core.mark_followers_caught_up(bounds.end, |follower| {
+                self.last_fetches.last_fetch_time(follower)
+            });
             self.run_state_machine(now, effect::Event::Moved(bounds));
         }
     }
 
-    fn assign_role(&mut self, now: MonoMillis, part: AssignedRole) {
+    fn assign_role(&mut self, now: MonoMillis, role: AssignedRole) {
         self.first_batches.lock().on_failure(now);
         match &self.log {
-            Log::Open(_) | Log::Unwritten(_) | Log::Making => {
-                self.part = Some(part);
+            Log::Open(_) | Log::Unwritten(_) | Log::Creating => {
+                self.pending_role = Some(role);
                 self.apply_pending_role(now);
             }
             Log::Closed
@@ -551,11 +548,11 @@ impl Driver {
             | Log::Unavailable
             | Log::Moving(_) => {
                 self.turn.is_changed = true;
-                self.part = Some(part);
+                self.pending_role = Some(role);
             }
             Log::Doomed(_) | Log::Gone => {}
         }
-        if let Some(AssignedRole::Lead(leadership)) = &self.part {
+        if let Some(AssignedRole::Lead(leadership)) = &self.pending_role {
             let mut effects = Effects::new();
             self.core
                 .on_elected_before_log_is_ready(leadership, &mut effects);
@@ -570,14 +567,14 @@ impl Driver {
         self.turn.is_changed = true;
         self.damage.is_stale = true;
         let is_ready = self.ensure_log_continues_remote_log(now);
-        let Some(part) = self.part.take_if(|_| is_ready) else {
+        let Some(role) = self.pending_role.take_if(|_| is_ready) else {
             return;
         };
-        if let AssignedRole::Follow(following) = &part {
-            self.keep_log_confirmed_in_next_epoch(following);
+        if let AssignedRole::Follow(following) = &role {
+            self.carry_alignment_over(following);
         }
         let (bounds, high_watermark) = (self.log_bounds(), self.opened_high_watermark);
-        let event = match part {
+        let event = match role {
             AssignedRole::Lead(leadership) => effect::Event::Lead {
                 leadership,
                 bounds,
@@ -590,7 +587,7 @@ impl Driver {
             },
         };
         self.run_state_machine(now, event);
-        self.go_offline_if_invariant_broken(now);
+        self.enforce_invariants(now);
     }
 
     fn configure(&mut self, now: MonoMillis, config: Arc<PartitionConfig>) {

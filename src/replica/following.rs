@@ -24,7 +24,7 @@ pub enum FetchOrder {
         replica: Arc<Replica>,
         /// The broker to fetch from.
         leader: BrokerId,
-        /// The current leader epoch. The leader rejects fetches with any other epoch.
+        /// The current leader epoch. The leader refuses fetches with any other epoch.
         leader_epoch: LeaderEpoch,
         /// Whether this replica is in the ISR, so that producers wait for it.
         is_in_sync: bool,

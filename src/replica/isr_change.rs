@@ -17,7 +17,7 @@ pub struct IsrProposal {
     pub key: ReplicaKey,
     /// The leader epoch of the proposing leader.
     pub leader_epoch: LeaderEpoch,
-    /// The partition epoch that the leader knows. The controller rejects the proposal if its own partition epoch differs.
+    /// The partition epoch that the leader knows. The controller refuses the proposal if its own partition epoch differs.
     pub partition_epoch: PartitionEpoch,
     /// The proposed members, each with the broker epoch of its last fetch, or `None` if that is unknown. The task that sends the proposal
     /// fills in the leader's own broker epoch.

@@ -3,11 +3,10 @@
 //! Each replica has a state machine that makes its decisions (`core`), and a `driver` that applies those decisions to the log.
 //!
 //! - All events of a partition go through one queue, which one thread at a time processes (`combining`).
-//! - Readers take no lock. They use a snapshot of the partition's state, the *view*, which the driver publishes after changes.
+//! - Readers take no lock. They use the partition's *view*, an immutable state which the driver publishes after changes.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
-mod agenda;
 pub mod combining;
 pub(crate) mod core;
 mod directories;
@@ -26,6 +25,7 @@ mod recovery;
 pub mod repair;
 pub mod replicas;
 pub mod request;
+mod schedule;
 mod settings;
 mod stalls;
 pub mod stats;
@@ -51,7 +51,6 @@ use ottla_storage::validate::Policy;
 use ottla_storage::{Clock, DirectoryId, LogEvent, Offset};
 use ottla_telemetry::traffic::ReplicaTraffic;
 
-use agenda::{PeriodicTaskSchedule, ReplicaDueTimes};
 use combining::{Combining, Limits};
 use core::effect::FollowerFetch;
 use core::first_batch::FirstBatchCheck;
@@ -64,14 +63,15 @@ use isr_change::IsrAnswer;
 use last_fetches::LastFetches;
 use replicas::Outbound;
 use request::{Refusal, Submission};
+use schedule::{PeriodicWorkSchedule, ReplicaDueTimes};
 use settings::PartitionConfig;
 pub use settings::policy as batch_policy;
 use stats::FollowerEndOffsets;
 use view::{PublishedView, View, Watch};
 use worker::WorkQueue;
 
-pub use agenda::Chore;
 pub use replicas::{PartitionChange, ReplicaMap, Replicas};
+pub use schedule::Chore;
 
 /// Identifies a partition by its topic id, independently of the topic's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -114,11 +114,11 @@ pub struct Replica {
     config: ArcSwap<PartitionConfig>,
     first_batches: Arc<Mutex<FirstBatchCheck>>,
     lock: Combining<Event, Driver>,
-    /// A reference to this replica, with which it adds itself to the worker thread's queue.
+    /// A reference to this replica, with which it adds itself to the replica worker's queue.
     me: Weak<Replica>,
     work: WorkQueue,
     clock: Arc<dyn Clock>,
-    /// Whether this replica is already in the worker thread's queue.
+    /// Whether this replica is already in the replica worker's queue.
     is_queued_for_worker: AtomicBool,
     is_open_requested: AtomicBool,
     /// Whether expired producers may still be waiting for removal. They are removed in several steps, and the last step clears this flag.
@@ -129,7 +129,7 @@ pub struct Replica {
     assigned_directory: Mutex<DirectoryId>,
     /// The directory that has the log, or in which the log will be created.
     directory: Mutex<Option<DirectoryId>>,
-    trouble: Mutex<repair::DamageState>,
+    damage_state: Mutex<repair::DamageState>,
     /// Whether synced records may be missing at the log's end, because its recovery could not distinguish damage from an incomplete write.
     is_in_doubt: AtomicBool,
     /// Whether the topic was deleted but is kept for a restore, so that its log must stay on disk.
@@ -139,11 +139,15 @@ pub struct Replica {
 impl Replica {
     /// Creates a replica whose log is closed, and which is neither a leader nor a follower yet.
     pub(crate) fn new(
-        (key, topic, me): (ReplicaKey, Arc<str>, BrokerId),
+        key: ReplicaKey,
+        topic: Arc<str>,
+        me: BrokerId,
         config: Arc<PartitionConfig>,
-        (directories, assigned_directory): (Arc<Directories>, DirectoryId),
+        directories: Arc<Directories>,
+        assigned_directory: DirectoryId,
         initial: Arc<View>,
-        (agenda, last_fetches): (Arc<PeriodicTaskSchedule>, Arc<LastFetches>),
+        schedule: Arc<PeriodicWorkSchedule>,
+        last_fetches: Arc<LastFetches>,
         outbound: &Outbound,
     ) -> Arc<Self> {
         Arc::new_cyclic(|replica| {
@@ -157,7 +161,8 @@ impl Replica {
                 core,
                 config.clone(),
                 traffic.clone(),
-                (ReplicaDueTimes::new(agenda, replica.clone()), last_fetches),
+                ReplicaDueTimes::new(schedule, replica.clone()),
+                last_fetches,
                 outbound,
             );
             Self {
@@ -178,7 +183,7 @@ impl Replica {
                 no_open_before: AtomicU64::new(0),
                 assigned_directory: Mutex::new(assigned_directory),
                 directory: Mutex::default(),
-                trouble: Mutex::default(),
+                damage_state: Mutex::default(),
                 is_in_doubt: AtomicBool::new(false),
                 is_kept: AtomicBool::new(false),
             }
@@ -200,7 +205,7 @@ impl Replica {
         &self.traffic
     }
 
-    /// Returns the latest snapshot of the partition's state. This is cheap, but the guard should not be held for long.
+    /// Returns the latest view of the partition. This is cheap, but the guard should not be held for long.
     pub fn view(&self) -> arc_swap::Guard<Arc<View>> {
         self.published.load()
     }
@@ -289,13 +294,13 @@ impl Replica {
 
     /// Asks the driver to create the files of a log that has never been written to.
     pub(crate) fn request_log_creation(&self) {
-        self.post_event(Event::Make);
+        self.post_event(Event::CreateLog);
     }
 
     /// Takes the log from the driver for a move to another directory. Returns `None` if the log is not available now.
     pub(crate) fn take_log_for_move(&self) -> Option<PartitionLog> {
         let (log, taken) = mpsc::sync_channel(1);
-        self.post_event(Event::Depart(log));
+        self.post_event(Event::HandOutLog(log));
         taken.recv().ok()
     }
 
@@ -310,11 +315,11 @@ impl Replica {
     }
 
     /// Gives the replica the role that the metadata assign to it.
-    pub(crate) fn assign_role(&self, part: AssignedRole) {
-        self.post_event(Event::Play(part));
+    pub(crate) fn assign_role(&self, role: AssignedRole) {
+        self.post_event(Event::AssignRole(role));
     }
 
-    /// Reports a follower's fetch offset to this leader. Call it from a request thread, because it also processes queued client requests.
+    /// Reports a follower's fetch offset to this leader. Call it from a data core, because it also processes queued client requests.
     pub fn follower_fetched(&self, fetch: FollowerFetch) {
         self.follower_ends.record_fetch(&fetch);
         self.lock.complete(Event::FollowerFetch(fetch));
@@ -329,7 +334,7 @@ impl Replica {
         }
     }
 
-    /// Queues the controller's answer to an ISR proposal for the worker thread. The answer is not processed here, because the caller runs
+    /// Queues the controller's answer to an ISR proposal for the replica worker. The answer is not processed here, because the caller runs
     /// on the Raft quorum's thread, which must not be delayed.
     pub(crate) fn queue_isr_answer(&self, proposed_at: PartitionEpoch, answer: IsrAnswer) {
         self.lock.complete(Event::IsrAnswered(proposed_at, answer));
@@ -351,7 +356,7 @@ impl Replica {
         self.post_event(Event::Chore(chore));
     }
 
-    /// Whether [`Self::attend`] may have done only part of the chore, and should be called again after a pause.
+    /// Whether [`Self::attend`] may have done only part of the work, and should be called again after a pause.
     pub fn has_more_of(&self, chore: Chore) -> bool {
         chore == Chore::ExpireProducers && self.is_expiring_producers.load(Ordering::Acquire)
     }
@@ -380,7 +385,7 @@ impl Replica {
     }
 
     /// Times out the requests whose deadlines have passed. The calling thread may also process queued client requests, so call this only
-    /// from a thread that serves requests.
+    /// from a data core.
     pub fn tick(&self) {
         self.lock.complete(Event::Tick);
         self.lock.run();
@@ -407,17 +412,14 @@ impl Replica {
     /// Returns the state of the log's producers, or `None` if the log is closed or not ready.
     pub async fn producers(&self) -> Option<Producers> {
         /// How many producers are copied before this task yields to the thread's other tasks.
-        const PRODUCERS_COPIED_BETWEEN_YIELDS: usize = 4096;
+        const PRODUCERS_PER_YIELD: usize = 4096;
         let (to, states) = tokio::sync::oneshot::channel();
         self.post_event(Event::Producers(to));
         let states = states.await.ok()?;
         let mut producers = Vec::with_capacity(states.len());
         for (id, entry) in states.iter() {
             producers.push((id, entry.clone()));
-            if producers
-                .len()
-                .is_multiple_of(PRODUCERS_COPIED_BETWEEN_YIELDS)
-            {
+            if producers.len().is_multiple_of(PRODUCERS_PER_YIELD) {
                 tokio::task::yield_now().await;
             }
         }
@@ -448,7 +450,7 @@ impl Replica {
         self.post_event(Event::Close(closing));
     }
 
-    /// Queues an event, and processes it if the lock is free. Queued client requests are left to the worker thread, because the caller may
+    /// Queues an event, and processes it if the lock is free. Queued client requests are left to the replica worker, because the caller may
     /// be a thread that must not spend time on appends.
     fn post_event(&self, event: Event) {
         self.lock.complete(event);
@@ -458,18 +460,18 @@ impl Replica {
     }
 
     fn queue_for_worker(&self) {
-        let is_in_line = self.is_queued_for_worker.swap(true, Ordering::AcqRel);
-        if let Some(me) = self.me.upgrade().filter(|_| !is_in_line)
+        let was_queued = self.is_queued_for_worker.swap(true, Ordering::AcqRel);
+        if let Some(me) = self.me.upgrade().filter(|_| !was_queued)
             && self.work.send(me).is_err()
         {
-            // The worker thread should run for as long as any replica exists.
+            // The replica worker should run for as long as any replica exists.
             tracing::error!(
                 "the partitions' worker thread has exited unexpectedly: restart the node, and please report this as a bug"
             );
         }
     }
 
-    /// Processes at most `turn_count` groups of queued events. If work remains, the replica goes to the back of the worker thread's queue.
+    /// Processes at most `turn_count` turns. If work remains, the replica goes to the back of the replica worker's queue.
     pub fn work_for(&self, turn_count: usize) {
         // Clear the flag before reading the event queue. From now on, any thread that leaves events unprocessed adds this replica to the
         // worker's queue again.

@@ -18,7 +18,8 @@ pub struct InDoubt {
 }
 
 impl InDoubt {
-    pub(crate) fn add_and_notify(&self, keys: impl IntoIterator<Item = ReplicaKey>) {
+    /// Adds replicas to the set, and wakes the reporting task.
+    pub(crate) fn add_replicas(&self, keys: impl IntoIterator<Item = ReplicaKey>) {
         let mut all = self.keys.lock();
         all.extend(keys);
         if !all.is_empty() {

@@ -18,7 +18,7 @@ use ottla_telemetry::holdings::{Hold, Holder, Holdings, Kind, Refusal, Size};
 const ESTIMATED_BYTES_PER_PRODUCER: u64 = 200;
 /// The producer ids that a client creates within one time interval are counted in one entry. An interval lasts
 /// `producer.id.expiration.ms` divided by this number.
-const INTERVALS_PER_ID_EXPIRATION_PERIOD: u32 = 8;
+const INTERVALS_PER_EXPIRATION: u32 = 8;
 /// New producer ids are counted in `charges`, in entries per client and time interval. To count an id, `attribute_new_id_to_client` looks
 /// for a matching entry among this many recent entries, and creates one if it finds none.
 const RECENT_ENTRIES_SEARCHED_MAX: usize = 64;
@@ -51,14 +51,18 @@ pub(crate) struct ProducerIdAccounting {
     charges: VecDeque<NewIdsOfClientInInterval>,
     /// The number of producer ids whose client is known, which is the total of `charges`.
     attributed_id_count: u64,
-    rest: Option<Hold>,
+    unattributed: Option<Hold>,
 }
 
 impl ProducerIdAccounting {
     /// The number of this partition's producer ids that are included in the broker's accounting of client state (`Holdings`). This includes
     /// ids whose client is unknown.
     pub(crate) fn id_count(&self) -> u64 {
-        self.attributed_id_count + self.rest.as_ref().map_or(0, |rest| rest.size().count)
+        self.attributed_id_count
+            + self
+                .unattributed
+                .as_ref()
+                .map_or(0, |unattributed| unattributed.size().count)
     }
 
     /// Charges a new producer id to the client `holder`.
@@ -81,7 +85,7 @@ impl ProducerIdAccounting {
             None => self.charges.push_back(NewIdsOfClientInInterval {
                 holder: holder.clone(),
                 hold: holder.hold(Kind::ProducerIds, resource_use_of_ids(1)),
-                interval_end: now.saturating_add(expiration / INTERVALS_PER_ID_EXPIRATION_PERIOD),
+                interval_end: now.saturating_add(expiration / INTERVALS_PER_EXPIRATION),
             }),
         }
     }
@@ -118,11 +122,13 @@ impl ProducerIdAccounting {
         if self.charges.len() < self.charges.capacity() / 4 || self.charges.is_empty() {
             self.charges.shrink_to_fit();
         }
-        let rest = resource_use_of_ids(count - self.attributed_id_count);
-        match &mut self.rest {
-            Some(hold) => hold.resize(rest),
-            None if rest == Size::ZERO => {}
-            None => self.rest = Some(holdings.unknown().hold(Kind::ProducerIds, rest)),
+        let unattributed = resource_use_of_ids(count - self.attributed_id_count);
+        match &mut self.unattributed {
+            Some(hold) => hold.resize(unattributed),
+            None if unattributed == Size::ZERO => {}
+            None => {
+                self.unattributed = Some(holdings.unknown().hold(Kind::ProducerIds, unattributed));
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The interface through which replicas report their damage and repair each other.
 //!
-//! A damaged replica describes each *hole* (range of missing offsets) as a `Need`. Another replica reads (*lends*) the missing records, and
+//! A damaged replica describes each *hole* (range of missing offsets) as a `Need`. Another replica, the *donor*, reads the missing records, and
 //! the damaged replica patches its log with them.
 //!
 //! - Invariant R8: a damaged replica reports its damage to the controller, and cannot rejoin the ISR until it is repaired.
@@ -106,7 +106,7 @@ pub(crate) struct DamageState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TailRefetchState {
     /// The leader epoch in which the follower truncated its log. In a later epoch this state is no longer needed, because the leader
-    /// then rejects any delayed fetch from before the truncation.
+    /// then refuses any delayed fetch from before the truncation.
     pub(crate) leader_epoch: LeaderEpoch,
     /// Whether the leader is known to have all the truncated records. If so, the follower must fetch up to its former log end. If not,
     /// reaching the leader's high watermark is enough.
@@ -143,7 +143,7 @@ impl DamagedReplicas {
 
 impl Replica {
     pub(crate) fn lock_damage_state(&self) -> MutexGuard<'_, DamageState> {
-        self.trouble.lock()
+        self.damage_state.lock()
     }
 
     /// The state of the log, or `None` if the replica neither leads nor follows, for example because its log is closed.
@@ -158,7 +158,7 @@ impl Replica {
             ),
             View::Closed | View::Refused(_) => return None,
         };
-        let trouble = self.lock_damage_state().clone();
+        let damage_state = self.lock_damage_state().clone();
         let epochs = log.epoch_starts().rchunks(REPORTED_EPOCHS_MAX).next();
         Some(Condition {
             leader_epoch,
@@ -167,11 +167,11 @@ impl Replica {
             log_start: log.log_start(),
             high_watermark,
             log_end: log.log_end(),
-            holes: merge_adjacent_ranges(trouble.holes),
-            is_suspect: trouble.is_suspect,
+            holes: merge_adjacent_ranges(damage_state.holes),
+            is_suspect: damage_state.is_suspect,
             is_in_doubt: self.is_in_doubt.load(std::sync::atomic::Ordering::Relaxed)
-                || log.log_end() < trouble.former_end,
-            conflict: trouble.conflict,
+                || log.log_end() < damage_state.former_end,
+            conflict: damage_state.conflict,
         })
     }
 
@@ -182,7 +182,7 @@ impl Replica {
 
     /// Returns the leader epoch and a view of this replica's log. Returns `None` unless this replica is the leader, or the current leader
     /// has confirmed that this log agrees with its own.
-    fn view_if_consistent_with_leader(&self) -> Option<(LeaderEpoch, Arc<LogView>)> {
+    fn aligned_view(&self) -> Option<(LeaderEpoch, Arc<LogView>)> {
         match &**self.view() {
             View::Led(led) => Some((led.state.leader_epoch, led.log.clone())),
             View::Followed(followed)
@@ -207,10 +207,7 @@ impl Replica {
         if is_suspect {
             self.post_event(Event::Tick);
         }
-        let Some((leader_epoch, _)) = self
-            .view_if_consistent_with_leader()
-            .filter(|_| !is_suspect)
-        else {
+        let Some((leader_epoch, _)) = self.aligned_view().filter(|_| !is_suspect) else {
             return Vec::new();
         };
         holes
@@ -226,7 +223,7 @@ impl Replica {
     /// log is not known to match the leader's log in `need.leader_epoch`.
     pub fn lend(&self, need: &Need, bytes_max: u64) -> Option<Lent> {
         let (_, log) = self
-            .view_if_consistent_with_leader()
+            .aligned_view()
             .filter(|(epoch, _)| *epoch == need.leader_epoch)?;
         // Make the read verify the records even if they were verified before, so that the repair does not copy damaged bytes.
         log.distrust();

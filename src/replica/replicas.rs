@@ -23,7 +23,6 @@ use ottla_storage::{Clock, DirectoryEvent, DirectoryId, LogEvent, LogEvents};
 use ottla_telemetry::counters::Counters;
 use tokio::sync::Notify;
 
-use super::agenda::{Chore, PeriodicTaskSchedule};
 use super::core::effect::{FollowerMetadata, LeaderMetadata};
 use super::core::judge::WholeLogRemoval;
 use super::directories::{Directories, log_key, replica_key};
@@ -34,6 +33,7 @@ use super::isr_change::{IsrAnswer, IsrProposal, IsrProposals};
 use super::last_fetches::LastFetches;
 use super::placement::InDoubt;
 use super::request::Refusal;
+use super::schedule::{Chore, PeriodicWorkSchedule};
 use super::settings::PartitionConfig;
 use super::view::View;
 use super::worker::WorkQueue;
@@ -43,7 +43,7 @@ use super::{Replica, ReplicaKey};
 /// behavior reproducible.
 type ReplicasByKey = CowMap<ReplicaKey, Arc<Replica>>;
 
-/// The replicas by key. This map is created before the log directories, because each directory delivers its logs' events to the map.
+/// The replicas by key. This map is created before the data directories, because each directory delivers its logs' events to the map.
 #[derive(Debug, Default)]
 pub struct ReplicaMap {
     all: ArcSwap<ReplicasByKey>,
@@ -93,7 +93,7 @@ pub struct Outbound {
     pub isr_proposals: IsrProposals,
     /// The queue that tells the fetchers which partitions to start or stop fetching.
     pub fetch_orders: FetchOrders,
-    /// The queue of the worker thread, which processes the events that other threads have left unfinished.
+    /// The queue of the replica worker, which processes the events that other threads have left unfinished.
     pub work: WorkQueue,
     /// The only source of time for the replicas.
     pub clock: Arc<dyn Clock>,
@@ -118,7 +118,7 @@ pub struct Replicas {
     unassigned: Arc<View>,
     /// The settings that were last given to a replica. The next replica usually has equal settings, and then shares this allocation.
     last_config: Mutex<Weak<PartitionConfig>>,
-    pub(crate) agenda: Arc<PeriodicTaskSchedule>,
+    pub(crate) schedule: Arc<PeriodicWorkSchedule>,
     last_fetches: Arc<LastFetches>,
 }
 
@@ -142,7 +142,7 @@ impl Replicas {
             outbound,
             unassigned: Arc::new(View::Refused(Refusal::NotLeader)),
             last_config: Mutex::default(),
-            agenda: Arc::default(),
+            schedule: Arc::default(),
             last_fetches: Arc::default(),
         }
     }
@@ -175,7 +175,7 @@ impl Replicas {
     /// scheduled again.
     #[must_use]
     pub fn take_due(&self, chore: Chore) -> Vec<Arc<Replica>> {
-        self.agenda
+        self.schedule
             .take_due_replicas(chore, self.outbound.clock.wall())
     }
 
@@ -191,7 +191,7 @@ impl Replicas {
         &self.outbound.counters
     }
 
-    /// The log directories.
+    /// The data directories.
     pub fn directories(&self) -> &[Arc<LogDir>] {
         self.directories.all()
     }
@@ -210,7 +210,7 @@ impl Replicas {
         &self.directories
     }
 
-    /// The moves of replicas between this broker's log directories.
+    /// The moves of replicas between this broker's data directories.
     pub fn directory_moves(&self) -> &DirectoryMoves {
         &self.directory_moves
     }
@@ -247,9 +247,9 @@ impl Replicas {
                 .is_some_and(is_stuck)
             || matches!(**replica.view(), View::Refused(Refusal::Offline))
             || matches!(dir.status(log_key(key)), LogStatus::Offline(_));
-        let trouble = replica.lock_damage_state();
-        let is_damaged = trouble.has_damage()
-            || (!trouble.is_known && replica.assigned_directory() == DIRECTORY_DAMAGED);
+        let damage_state = replica.lock_damage_state();
+        let is_damaged = damage_state.has_damage()
+            || (!damage_state.is_known && replica.assigned_directory() == DIRECTORY_DAMAGED);
         Some(match (is_lost, is_damaged) {
             (true, _) => DIRECTORY_LOST,
             (false, true) => DIRECTORY_DAMAGED,
@@ -272,7 +272,7 @@ impl Replicas {
                 .replica_switching_to_copy()
                 .map(|(key, _)| key);
             self.in_doubt()
-                .add_and_notify(concerned.map(|replica| replica.key()).chain(switching));
+                .add_replicas(concerned.map(|replica| replica.key()).chain(switching));
         }
         changed
     }
@@ -347,7 +347,7 @@ impl Replicas {
         let key = replica.key();
         let assigned = directory_of(partition, self.me);
         replica.set_assigned_directory(assigned);
-        self.directories.assign_directory_if_possible(&replica);
+        self.directories.try_assign_directory(&replica);
         if self.lies_in(key).is_some_and(|found| found != assigned) {
             self.directories.queue_directory_report(key);
         }
@@ -355,7 +355,7 @@ impl Replicas {
             // Open the possibly damaged log now, because only an open log can be repaired or reported as intact.
             replica.ask_open();
         }
-        if replica.directory().is_none() && self.controller_may_need_log_state_to_elect(partition) {
+        if replica.directory().is_none() && self.election_may_need_log_state(partition) {
             // The replica has no data directory, and a leader election may be waiting for its log report. Opening the log assigns it a new
             // directory. It can then report an empty log, and the election can proceed.
             replica.ask_open();
@@ -396,7 +396,7 @@ impl Replicas {
     /// asks about a replica whose directory is missing, and which could therefore only report an empty log.
     ///
     /// False if this replica is the only one in `last_known_elr`. The partition must then wait for the missing disk or for an operator.
-    fn controller_may_need_log_state_to_elect(&self, partition: &PartitionImage) -> bool {
+    fn election_may_need_log_state(&self, partition: &PartitionImage) -> bool {
         partition.leader.is_none()
             && partition.replicas.len() > 1
             && partition.last_known_elr != [self.me]
@@ -471,7 +471,8 @@ impl Replicas {
     pub fn purge(&self, key: ReplicaKey) {
         for dir in self.directories.all() {
             evict_log(
-                (dir, log_key(key)),
+                dir,
+                log_key(key),
                 None,
                 WholeLogRemoval::Purged,
                 Duration::ZERO,
@@ -486,13 +487,7 @@ impl Replicas {
         for dir in self.directories.all() {
             for (key, _) in dir.strays() {
                 if is_gone(TopicId::new(key.log.uuid())) {
-                    evict_log(
-                        (dir, key),
-                        None,
-                        WholeLogRemoval::Purged,
-                        Duration::ZERO,
-                        (),
-                    );
+                    evict_log(dir, key, None, WholeLogRemoval::Purged, Duration::ZERO, ());
                 }
             }
         }
@@ -509,7 +504,7 @@ impl Replicas {
         for dir in self.directories.all() {
             for (key, state) in dir.logs() {
                 if let Some(eviction) = self.reason_to_remove_log(image, dir, key, &state) {
-                    evict_log((dir, key), None, eviction, Duration::ZERO, ());
+                    evict_log(dir, key, None, eviction, Duration::ZERO, ());
                 }
             }
         }
@@ -541,9 +536,9 @@ impl Replicas {
 
     /// The replicas that have stopped because their logs break an invariant, each with a sentence that describes the breach.
     pub fn broken_invariants(&self) -> Vec<(Arc<Replica>, String)> {
-        let breaches = self.directories.lock_invariant_violations();
-        let all = breaches.iter();
-        all.filter_map(|(key, breach)| Some((self.map.find(*key)?, breach.to_string())))
+        let violations = self.directories.lock_invariant_violations();
+        let all = violations.iter();
+        all.filter_map(|(key, violation)| Some((self.map.find(*key)?, violation.to_string())))
             .collect()
     }
 
@@ -578,14 +573,15 @@ impl Replicas {
 
     fn new_replica(&self, change: &PartitionChange<'_>) -> Arc<Replica> {
         Replica::new(
-            (change.key, change.topic.clone(), self.me),
+            change.key,
+            change.topic.clone(),
+            self.me,
             self.partition_config(change.config, change.key),
-            (
-                self.directories.clone(),
-                directory_of(change.partition, self.me),
-            ),
+            self.directories.clone(),
+            directory_of(change.partition, self.me),
             self.unassigned.clone(),
-            (self.agenda.clone(), self.last_fetches.clone()),
+            self.schedule.clone(),
+            self.last_fetches.clone(),
             &self.outbound,
         )
     }

@@ -13,7 +13,7 @@ use ottla_storage::validate::{Policy, RecordChecks, TimestampPolicy};
 use super::core::effect::Settings;
 use super::core::policy::{AllowedWriters, LogPolicy};
 
-/// The largest decompressed batch that the cleaner will hold in memory. Compacted topics reject larger batches.
+/// The largest decompressed batch that the cleaner will hold in memory. Compacted topics refuse larger batches.
 const COMPACTED_BATCH_DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// The maximum segment size of a compacted log. It stays 128 MiB below the highest file position (`i32::MAX`), because a batch can
 /// grow when the cleaner recompresses it.

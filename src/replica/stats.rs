@@ -68,7 +68,7 @@ impl Replicas {
             View::Followed(followed) => (&followed.log, followed.high_watermark),
             View::Refused(Refusal::Offline) => return None,
             View::Closed | View::Refused(_) => {
-                return self.journaled_offsets_if_log_clean(replica, is_only_replica());
+                return self.journaled_extent(replica, is_only_replica());
             }
         };
         Some(Extent {
@@ -78,11 +78,8 @@ impl Replicas {
         })
     }
 
-    fn journaled_offsets_if_log_clean(
-        &self,
-        replica: &Replica,
-        is_only_replica: bool,
-    ) -> Option<Extent> {
+    /// The offsets in the partition journal. `None` unless the log was closed cleanly or was never written to.
+    fn journaled_extent(&self, replica: &Replica, is_only_replica: bool) -> Option<Extent> {
         let dir = self.home_of(replica).filter(|dir| self.answers(dir))?;
         let Some(state) = dir.log(Self::log_key(replica.key())) else {
             return Some(Extent::default());

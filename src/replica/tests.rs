@@ -1,6 +1,6 @@
 //! Tests of one replica with a real log on a simulated disk. They check the results of requests and the `View` that readers see.
 //!
-//! The log directory of a `TestBroker` has no I/O threads, so a test calls `run_io` to perform the pending I/O.
+//! The data directory of a `TestBroker` has no I/O threads, so a test calls `run_io` to perform the pending I/O.
 
 use std::path::PathBuf;
 use std::sync::atomic::AtomicI64;
@@ -97,8 +97,8 @@ struct TestBroker {
     proposals: Mutex<tokio::sync::mpsc::UnboundedReceiver<isr_change::IsrProposal>>,
     dir: Arc<LogDir>,
     replicas: Replicas,
-    /// The worker thread's queue, which `run_io` processes.
-    line: Mutex<mpsc::Receiver<Arc<Replica>>>,
+    /// The replica worker's queue, which `run_io` processes.
+    work_queue: Mutex<mpsc::Receiver<Arc<Replica>>>,
     heard: Arc<RecordedResults>,
     leader_epoch: u16,
     is_handing_over: bool,
@@ -121,7 +121,7 @@ fn outbound_with_work_queue() -> (Outbound, mpsc::Receiver<Arc<Replica>>) {
         clippy::disallowed_methods,
         reason = "the tests work the line off themselves"
     )]
-    let (work, line) = mpsc::channel();
+    let (work, work_queue) = mpsc::channel();
     let outbound = Outbound {
         isr_proposals: isr_change::queue().0,
         fetch_orders: following::queue().0,
@@ -129,7 +129,7 @@ fn outbound_with_work_queue() -> (Outbound, mpsc::Receiver<Arc<Replica>>) {
         clock: Arc::new(clock::SystemClock),
         counters: Arc::default(),
     };
-    (outbound, line)
+    (outbound, work_queue)
 }
 
 impl TestBroker {
@@ -169,7 +169,7 @@ impl TestBroker {
             ..Sources::default()
         });
         let config = config.unwrap();
-        let (mut outbound, line) = outbound_with_work_queue();
+        let (mut outbound, work_queue) = outbound_with_work_queue();
         let (isr_proposals, proposals) = isr_change::queue();
         (outbound.clock, outbound.isr_proposals) = (clock.clone(), isr_proposals);
         let settings = (config.storage, config.replica.lag_max);
@@ -180,7 +180,7 @@ impl TestBroker {
             proposals: Mutex::new(proposals),
             dir,
             replicas,
-            line: Mutex::new(line),
+            work_queue: Mutex::new(work_queue),
             heard: Arc::default(),
             leader_epoch: 0,
             is_handing_over: false,
@@ -204,14 +204,14 @@ impl TestBroker {
     }
 
     fn apply_metadata_with_leader(&self, key: ReplicaKey, leader: Option<BrokerId>) {
-        self.apply_metadata_with_replicas(key, leader, (&[LOCAL_BROKER], &[LOCAL_BROKER]));
+        self.apply_metadata_with_replicas(key, leader, &[LOCAL_BROKER], &[LOCAL_BROKER]);
     }
 
     /// Begins an epoch in which this broker and another one are in sync.
     fn elect_one_of_two(&mut self, leader: BrokerId) {
         let both = [LOCAL_BROKER, OTHER_BROKER];
         self.leader_epoch += 1;
-        self.apply_metadata_with_replicas(replica_key(), Some(leader), (&both, &both));
+        self.apply_metadata_with_replicas(replica_key(), Some(leader), &both, &both);
         self.run_io();
     }
 
@@ -233,7 +233,8 @@ impl TestBroker {
         &self,
         key: ReplicaKey,
         leader: Option<BrokerId>,
-        (replicas, isr): (&[BrokerId], &[BrokerId]),
+        replicas: &[BrokerId],
+        isr: &[BrokerId],
     ) {
         let partition = PartitionImage {
             replicas: replicas.to_vec(),
@@ -264,11 +265,11 @@ impl TestBroker {
             .unwrap()
     }
 
-    /// Runs all pending work of the I/O thread and of the worker thread.
+    /// Runs all pending work of the I/O thread and of the replica worker.
     fn run_io(&self) {
         loop {
             self.dir.run_pending();
-            let Ok(replica) = self.line.lock().try_recv() else {
+            let Ok(replica) = self.work_queue.lock().try_recv() else {
                 return;
             };
             replica.work_for(1);
@@ -449,7 +450,7 @@ fn a_log_is_created_by_its_first_write() {
     assert_eq!(world.visible_batch_offsets_and_epochs(), [(0, 0)]);
 }
 
-/// Regression: merely asking for a topic's offsets made the broker create and sync a log directory for each of the topic's partitions.
+/// Regression: merely asking for a topic's offsets made the broker create and sync a directory for each of the topic's partitions.
 #[test]
 fn reading_an_unwritten_partition_creates_no_files() {
     let mut world = TestBroker::new(&[]);
@@ -647,7 +648,7 @@ fn requests_waiting_for_a_log_run_in_order() {
     assert_eq!(world.result_of(second), expected_result("at 1 from 1"));
 }
 
-/// Regression: each failure to create a log woke the waiting requests, which retried at once and kept a request thread fully busy.
+/// Regression: each failure to create a log woke the waiting requests, which retried at once and kept a data core fully busy.
 #[test]
 fn a_failed_log_creation_is_retried_after_a_pause() {
     let world = TestBroker::new(&[]);

@@ -71,7 +71,7 @@ impl Replica {
         }));
     }
 
-    fn post_tiered_storage_message(&self, told: TieredStorageMessage) {
-        self.post_event(Event::Tiered(Box::new(told)));
+    fn post_tiered_storage_message(&self, message: TieredStorageMessage) {
+        self.post_event(Event::Tiered(Box::new(message)));
     }
 }

@@ -1,4 +1,4 @@
-//! The *view* of a partition: a consistent snapshot that readers use without taking a lock.
+//! The *view* of a partition: a consistent state that readers use without taking a lock.
 //!
 //! The partition's writer publishes a new view after each change, and then notifies the registered watchers.
 //!
@@ -21,7 +21,7 @@ use super::news::News;
 use super::stalls::WriteProgress;
 use ottla_metadata::BrokerId;
 
-/// A snapshot of a partition's state on this broker.
+/// The view of a partition on this broker.
 #[derive(Clone, Debug)]
 pub enum View {
     /// The log is not open. `Replica::ask_open` opens it.
@@ -34,7 +34,7 @@ pub enum View {
     Followed(Followed),
 }
 
-/// A snapshot of a partition that this broker follows.
+/// The view of a partition that this broker follows.
 #[derive(Clone, Debug)]
 pub struct Followed {
     /// The leader, if there is one.
@@ -57,7 +57,7 @@ pub struct Followed {
     pub log: Arc<LogView>,
 }
 
-/// A snapshot of a partition that this broker leads.
+/// The view of a partition that this broker leads.
 #[derive(Clone, Debug)]
 pub struct Led {
     /// The leader epoch, the epoch's start offset, and the high watermark.

@@ -1,4 +1,4 @@
-//! The worker thread, which processes the events that other threads leave in a partition's queue.
+//! The replica worker, which processes the events that other threads leave in a partition's queue.
 //!
 //! Normally the thread that holds a partition's lock processes the queued events, including clients' appends. The quorum's thread, the
 //! thread that applies metadata and the I/O threads cannot afford that: it would delay elections or other partitions. They pass a
@@ -14,13 +14,13 @@ use std::thread;
 
 use super::Replica;
 
-/// A partition processes its queued events in groups. After this many groups, the worker moves on to the next partition.
-const EVENT_GROUPS_BEFORE_NEXT_PARTITION: usize = 16;
+/// After this many turns of one partition, the replica worker moves on to the next partition.
+const TURNS_BEFORE_NEXT_PARTITION: usize = 16;
 
 /// The queue of partitions with unfinished work. It is bounded, because it holds each partition at most once.
 pub type WorkQueue = Sender<Arc<Replica>>;
 
-/// Starts the worker thread, and returns the queue through which the thread receives partitions with unfinished work.
+/// Starts the replica worker, and returns the queue through which the thread receives partitions with unfinished work.
 ///
 /// # Errors
 /// Fails if the thread cannot be started.
@@ -29,15 +29,15 @@ pub type WorkQueue = Sender<Arc<Replica>>;
     reason = "bounded by the partitions, each of which is in the line at most once"
 )]
 pub fn start() -> io::Result<WorkQueue> {
-    let (queue, line) = std::sync::mpsc::channel();
+    let (queue, receiver) = std::sync::mpsc::channel();
     thread::Builder::new()
         .name("replica-worker".to_owned())
-        .spawn(move || run_worker(&line))?;
+        .spawn(move || run_worker(&receiver))?;
     Ok(queue)
 }
 
-fn run_worker(line: &Receiver<Arc<Replica>>) {
-    while let Ok(replica) = line.recv() {
-        replica.work_for(EVENT_GROUPS_BEFORE_NEXT_PARTITION);
+fn run_worker(receiver: &Receiver<Arc<Replica>>) {
+    while let Ok(replica) = receiver.recv() {
+        replica.work_for(TURNS_BEFORE_NEXT_PARTITION);
     }
 }

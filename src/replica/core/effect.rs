@@ -19,7 +19,7 @@ pub(crate) struct RequestTicket(pub(crate) u64);
 /// A producer's `acks` setting, which determines when its request completes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// `acks=0`: the request completes as soon as the batch has been appended or rejected.
+    /// `acks=0`: the request completes as soon as the batch has been appended or refused.
     None,
     /// `acks=1`: the request completes when the leader has appended the batch and, with `flush.on.ack`, flushed it. During a planned
     /// change of leader, it may also wait for the followers.
@@ -180,11 +180,11 @@ pub(crate) enum Event {
     /// The topic's or the broker's settings changed.
     Configure(Settings),
     /// The state of the remote log according to the metadata. This event precedes the `Lead` event for the same metadata.
-    Tier(RemoteLogRestrictions),
+    RemoteLog(RemoteLogRestrictions),
     /// A client's batches wait to be appended.
     Produce {
         ticket: RequestTicket,
-        author: WriteOrigin,
+        origin: WriteOrigin,
         acks: Acks,
         deadline: MonoMillis,
     },

@@ -57,7 +57,7 @@ impl Follower {
     }
 
     /// Takes the leader's high watermark and log start from a fetch response whose records the driver has already appended.
-    pub(crate) fn apply_offsets_from_fetch_response(
+    pub(crate) fn on_replicated(
         &mut self,
         leader_epoch: LeaderEpoch,
         state: LeaderState,
@@ -91,10 +91,11 @@ impl Follower {
 
     /// Requests a truncation after the leader has reported that the two logs diverge. In the leader's log, `epoch` ends at the offset
     /// `end`. `own` is the follower's highest epoch that does not exceed `epoch`, and the offset at which it ends in the follower's log.
-    pub(crate) fn request_truncation_after_divergence(
+    pub(crate) fn on_diverged(
         &self,
         leader_epoch: LeaderEpoch,
-        (epoch, end): (LeaderEpoch, Offset),
+        epoch: LeaderEpoch,
+        end: Offset,
         own: Option<(LeaderEpoch, Offset)>,
         effects: &mut Effects,
     ) {
@@ -116,7 +117,8 @@ impl Follower {
     pub(crate) fn on_fetch_offset_out_of_range(
         &self,
         leader_epoch: LeaderEpoch,
-        (start, end): (Offset, Offset),
+        start: Offset,
+        end: Offset,
         effects: &mut Effects,
     ) {
         if leader_epoch != self.following.leader_epoch {

@@ -43,7 +43,7 @@ impl Isr {
     }
 
     /// Whether a proposal is pending and was made at this partition epoch.
-    pub(crate) fn has_proposal_at_partition_epoch(&self, epoch: PartitionEpoch) -> bool {
+    pub(crate) fn has_proposal_at(&self, epoch: PartitionEpoch) -> bool {
         self.pending.as_ref().is_some_and(|(at, _)| *at == epoch)
     }
 
@@ -59,8 +59,8 @@ impl Isr {
 
     /// Drops a proposal that the controller has certainly not applied. Returns the replicas that the proposal would have added.
     pub(crate) fn discard_proposal(&mut self) -> BTreeSet<BrokerId> {
-        let asked_for = self.pending.take().map(|(_, members)| members);
-        &asked_for.unwrap_or_default() - &self.committed
+        let proposed = self.pending.take().map(|(_, members)| members);
+        &proposed.unwrap_or_default() - &self.committed
     }
 
     /// Installs a committed ISR, and clears the pending proposal.
@@ -71,8 +71,8 @@ impl Isr {
 
     /// Whether a replica is in the committed ISR or in the proposed ISR.
     pub(crate) fn is_current_or_proposed_member(&self, replica: BrokerId) -> bool {
-        let is_asked_for = |(_, members): &(_, BTreeSet<BrokerId>)| members.contains(&replica);
-        self.committed.contains(&replica) || self.pending.as_ref().is_some_and(is_asked_for)
+        let is_proposed = |(_, members): &(_, BTreeSet<BrokerId>)| members.contains(&replica);
+        self.committed.contains(&replica) || self.pending.as_ref().is_some_and(is_proposed)
     }
 
     /// Whether the committed ISR satisfies `min.insync.replicas`. The required size never exceeds the number of replicas, not counting

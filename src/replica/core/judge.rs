@@ -57,7 +57,7 @@ pub(crate) enum Removal {
     DamagedEnd(Range<Offset>),
     /// Advance the log start into or past `hole`, a range of offsets that this log has lost to damage. The replica that was asked for a
     /// copy of them has already deleted its records below `start`.
-    LenderDeleted { hole: Range<Offset>, start: Offset },
+    DonorDeleted { hole: Range<Offset>, start: Offset },
     /// An operator accepts the loss of the offset ranges in `confirmed`. They must equal `holes`, the ranges that the log actually lacks.
     /// `holes` is `None` as long as a damaged segment is still waiting to be salvaged.
     GivenUp {
@@ -86,7 +86,7 @@ impl Removal {
             Self::DamagedEnd(_) => {
                 "the records at the end of the log are damaged, and will be fetched again"
             }
-            Self::LenderDeleted { .. } => "another replica has deleted the records of a hole",
+            Self::DonorDeleted { .. } => "another replica has deleted the records of a hole",
             Self::GivenUp { .. } => "an operator has skipped the lost records",
         }
     }
@@ -143,7 +143,7 @@ pub(crate) enum InvariantViolation {
 /// The state of a replica against which a request to remove records is checked.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplicaFacts {
-    pub(crate) standing: RoleState,
+    pub(crate) role_state: RoleState,
     /// The leader epoch of a pending role change, which takes effect as soon as the replica's log is ready.
     pub(crate) next_epoch: Option<LeaderEpoch>,
     pub(crate) policy: LogPolicy,
@@ -165,7 +165,7 @@ impl ReplicaFacts {
     pub(crate) fn check_invariants(&self) -> Result<(), InvariantViolation> {
         let (bounds, (epoch, high_watermark)) = (
             self.bounds,
-            self.standing.epoch_and_high_watermark().unzip(),
+            self.role_state.epoch_and_high_watermark().unzip(),
         );
         if bounds.start.max(bounds.flushed_end) > bounds.end {
             return Err(InvariantViolation::Bounds(bounds));
@@ -189,13 +189,14 @@ impl ReplicaFacts {
     ) -> Result<RemovalAction, RemovalRefusal> {
         use RoleState::{Follows, Leads};
         self.check_invariants().map_err(RemovalRefusal::Broken)?;
-        let (epoch, committed) = self.standing.epoch_and_high_watermark().unzip();
+        let (epoch, committed) = self.role_state.epoch_and_high_watermark().unzip();
         let (committed, end) = (committed.unwrap_or_default(), self.bounds.end);
         // Invariant R1: the log start offset never passes the high watermark.
         let advance = |to: Offset| RemovalAction::AdvanceStart(to.min(committed));
-        let is_mirrored_in =
-            |asked| self.policy.writers == AllowedWriters::Mirror && epoch == Some(asked);
-        let step = match (removal, self.standing) {
+        let is_mirrored_in = |requested_epoch| {
+            self.policy.writers == AllowedWriters::Mirror && epoch == Some(requested_epoch)
+        };
+        let action = match (removal, self.role_state) {
             (&(Removal::Diverged(to) | Removal::LeaderEnds(to)), Follows { following, .. }) => {
                 Some(RemovalAction::Truncate(
                     to,
@@ -216,14 +217,18 @@ impl ReplicaFacts {
             (&Removal::DeleteRecords(before), Leads(_)) => {
                 (self.policy.writers == AllowedWriters::Clients).then_some(advance(before))
             }
-            (&Removal::SourceDeleted(asked, start), Leads(_)) if is_mirrored_in(asked) => {
+            (&Removal::SourceDeleted(requested_epoch, start), Leads(_))
+                if is_mirrored_in(requested_epoch) =>
+            {
                 Some(if start > end {
                     RemovalAction::Restart(start, RemovedDataHandling::Deleted)
                 } else {
                     advance(start)
                 })
             }
-            (&Removal::Reversal(asked, from), Leads(_)) if is_mirrored_in(asked) => {
+            (&Removal::Reversal(requested_epoch, from), Leads(_))
+                if is_mirrored_in(requested_epoch) =>
+            {
                 // Truncate only if no record from `from` on is in tiered storage: uploaded records are never replaced (invariant T4).
                 let is_local = self.floor.is_none_or(|floor| floor.end <= from);
                 is_local.then_some(RemovalAction::Truncate(from, RemovedDataHandling::SetAside))
@@ -255,7 +260,7 @@ impl ReplicaFacts {
                     RemovedDataHandling::Deleted,
                 ))
             }
-            (Removal::LenderDeleted { hole, start }, _) => {
+            (Removal::DonorDeleted { hole, start }, _) => {
                 (committed.min(*start) > hole.start).then_some(advance(hole.end.min(*start)))
             }
             (Removal::GivenUp { confirmed, holes }, Leads(_)) => (!confirmed.is_empty()
@@ -263,7 +268,7 @@ impl ReplicaFacts {
             .then_some(RemovalAction::SkipHoles),
             _ => None,
         };
-        step.ok_or(RemovalRefusal::Unfounded)
+        action.ok_or(RemovalRefusal::Unfounded)
     }
 
     /// Decides whether a follower may truncate its log at `to`, and whether the removed records are deleted or saved in renamed files.
@@ -320,7 +325,7 @@ impl WholeLogRemoval {
     /// Returns whether to delete the log or only rename it, with a reason to show the operator. `None` means that the log stays in place.
     ///
     /// Invariant S11: a log's absence from the metadata is never enough to delete it, because the metadata may be wrong.
-    pub(crate) fn decide_delete_or_rename(self) -> Option<(RemovedDataHandling, &'static str)> {
+    pub(crate) fn decide_handling(self) -> Option<(RemovedDataHandling, &'static str)> {
         Some(match self {
             Self::TopicDeleted { is_kept: true } | Self::Moved { has_copy: false } => return None,
             Self::TopicDeleted { .. } => (RemovedDataHandling::Deleted, "its topic was deleted"),

@@ -31,6 +31,14 @@ use super::progress::FollowerProgress;
 use crate::isr_change::IsrAnswer;
 use handover::Handover;
 
+/// A produce request that has no answer yet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PendingProduce {
+    pub(crate) ticket: RequestTicket,
+    pub(crate) acks: Acks,
+    pub(crate) deadline: MonoMillis,
+}
+
 /// The deadlines of pending requests, ordered by the offset that each request waits for.
 #[derive(Clone, Debug, Default)]
 struct PendingRequests(BTreeMap<(Offset, RequestTicket), MonoMillis>);
@@ -194,7 +202,7 @@ impl Leader {
             let progress =
                 progress.or_insert_with(|| Box::new(FollowerProgress::initial(now, is_in_sync)));
             if !is_in_sync && self.isr.committed().contains(id) {
-                progress.mark_rejected_by_controller();
+                progress.mark_refused_by_controller();
             }
         }
         self.isr = Isr::new(leadership.isr, leadership.settled_count);
@@ -215,7 +223,7 @@ impl Leader {
             return;
         }
         progress.record_fetch(now, fetch);
-        self.advance_high_watermark_and_answer(now, settings, effects);
+        self.advance_high_watermark(now, settings, effects);
         self.maybe_expand_isr(fetch.follower, effects);
     }
 
@@ -230,7 +238,7 @@ impl Leader {
     /// request. That request need not have named this partition, because a fetch session omits idle partitions.
     ///
     /// Followers outside the ISR are not marked, because the high watermark would then wait for them too.
-    pub(crate) fn mark_followers_caught_up_before_append(
+    pub(crate) fn mark_followers_caught_up(
         &mut self,
         end: Offset,
         last_fetch_of: impl Fn(BrokerId) -> Option<MonoMillis>,
@@ -277,13 +285,14 @@ impl Leader {
     pub(crate) fn mark_follower_ineligible(
         &mut self,
         now: MonoMillis,
-        (follower, since): (BrokerId, ImageVersion),
+        follower: BrokerId,
+        since: ImageVersion,
         settings: Settings,
         effects: &mut Effects,
     ) {
         if let Some(progress) = self.followers.get_mut(&follower) {
             progress.mark_ineligible(since);
-            self.advance_high_watermark_and_answer(now, settings, effects);
+            self.advance_high_watermark(now, settings, effects);
         }
     }
 
@@ -353,7 +362,7 @@ impl Leader {
         settings: Settings,
         effects: &mut Effects,
     ) {
-        if !self.isr.has_proposal_at_partition_epoch(at) {
+        if !self.isr.has_proposal_at(at) {
             return;
         }
         match answer {
@@ -372,17 +381,17 @@ impl Leader {
                     .take_if(|_| partition_epoch != self.partition_epoch);
                 self.partition_epoch = partition_epoch;
                 self.isr.commit(isr.into_iter().collect());
-                self.advance_high_watermark_and_answer(now, settings, effects);
+                self.advance_high_watermark(now, settings, effects);
             }
             // The controller may have applied the change, so it stays pending until the metadata show the result.
             IsrAnswer::Ambiguous => {}
             IsrAnswer::NotApplied => {
                 for id in self.isr.discard_proposal() {
                     if let Some(progress) = self.followers.get_mut(&id) {
-                        progress.mark_rejected_by_controller();
+                        progress.mark_refused_by_controller();
                     }
                 }
-                self.advance_high_watermark_and_answer(now, settings, effects);
+                self.advance_high_watermark(now, settings, effects);
             }
         }
     }
@@ -397,12 +406,17 @@ impl Leader {
     }
 
     /// Decides whether a client's batches may be appended.
-    pub(crate) fn admit_or_refuse_produce(
+    pub(crate) fn on_produce(
         &self,
-        (ticket, acks, deadline): (RequestTicket, Acks, MonoMillis),
+        request: PendingProduce,
         settings: Settings,
         effects: &mut Effects,
     ) {
+        let PendingProduce {
+            ticket,
+            acks,
+            deadline,
+        } = request;
         let is_promised_by_all = acks == Acks::All;
         if is_promised_by_all && !self.isr.meets_min_isr(settings.min_insync_replicas) {
             let outcome = RequestOutcome::Refused(Refusal::NotEnoughReplicas);
@@ -423,14 +437,19 @@ impl Leader {
     pub(crate) fn on_appended(
         &mut self,
         now: MonoMillis,
-        (ticket, acks, deadline): (RequestTicket, Acks, MonoMillis),
+        request: PendingProduce,
         end: Offset,
         settings: Settings,
         effects: &mut Effects,
     ) {
+        let PendingProduce {
+            ticket,
+            acks,
+            deadline,
+        } = request;
         let acks = match acks {
             Acks::Leader if self.must_delay_acks_1_for_handover(now) => Acks::All,
-            asked => asked,
+            requested => requested,
         };
         if acks == Acks::Leader {
             self.acks_one_end = self.acks_one_end.max(end);
@@ -450,7 +469,9 @@ impl Leader {
 
     pub(crate) fn delete_records(
         &mut self,
-        (ticket, before, deadline): (RequestTicket, Option<Offset>, MonoMillis),
+        ticket: RequestTicket,
+        before: Option<Offset>,
+        deadline: MonoMillis,
         settings: Settings,
         effects: &mut Effects,
     ) {
@@ -476,7 +497,7 @@ impl Leader {
         effects: &mut Effects,
     ) {
         self.bounds = bounds;
-        self.advance_high_watermark_and_answer(now, settings, effects);
+        self.advance_high_watermark(now, settings, effects);
     }
 
     /// Resets the state after a mirror has truncated or discarded the log. Forgets the followers' progress, which refers to the old log.
@@ -493,7 +514,7 @@ impl Leader {
 
     /// Advances the high watermark as far as the replicas' progress allows, and answers the requests that are now complete. Also grants
     /// a leadership handover, if it is due.
-    pub(crate) fn advance_high_watermark_and_answer(
+    pub(crate) fn advance_high_watermark(
         &mut self,
         now: MonoMillis,
         settings: Settings,

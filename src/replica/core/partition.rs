@@ -18,7 +18,7 @@ use super::effect::{
 };
 use super::follower::Follower;
 use super::judge::Removal;
-use super::leader::Leader;
+use super::leader::{Leader, PendingProduce};
 use super::policy::{AllowedWriters, Floor, LogPolicy, RemoteLogRestrictions, WriteOrigin};
 
 /// A partition leader's current leader epoch and offsets. They are published to readers together with the log.
@@ -73,7 +73,7 @@ pub(crate) struct Partition {
     me: BrokerId,
     settings: Settings,
     /// The partition's state in tiered storage. It is boxed to save memory, because few partitions are tiered.
-    tier: Option<Box<RemoteLogRestrictions>>,
+    remote_log: Option<Box<RemoteLogRestrictions>>,
     role: Role,
 }
 
@@ -82,7 +82,7 @@ impl Partition {
         Self {
             me,
             settings,
-            tier: None,
+            remote_log: None,
             role: Role::Unassigned,
         }
     }
@@ -116,7 +116,10 @@ impl Partition {
 
     /// The end of the partition's remote log in tiered storage. `None` if there is no remote log, or if its end offset is 0.
     pub(crate) fn remote_log_end(&self) -> Option<Floor> {
-        self.tier.as_ref()?.floor.filter(|it| it.end > Offset::ZERO)
+        self.remote_log
+            .as_ref()?
+            .floor
+            .filter(|it| it.end > Offset::ZERO)
     }
 
     pub(crate) fn follower(&self) -> Option<&Follower> {
@@ -152,13 +155,13 @@ impl Partition {
 
     /// On a leader, marks each ISR member that has the whole log as caught up at the time of its last fetch of any partition.
     /// Call this before reporting the new log end, `end`, with [`Event::Moved`].
-    pub(crate) fn mark_followers_caught_up_before_append(
+    pub(crate) fn mark_followers_caught_up(
         &mut self,
         end: Offset,
         last_fetch_of: impl Fn(BrokerId) -> Option<MonoMillis>,
     ) {
         self.with_leader(|leader| {
-            leader.mark_followers_caught_up_before_append(end, last_fetch_of);
+            leader.mark_followers_caught_up(end, last_fetch_of);
         });
     }
 
@@ -195,14 +198,14 @@ impl Partition {
                 self.with_leader(|leader| leader.on_follower_fetch(now, &fetch, settings, effects));
             }
             Event::FollowerGone(follower, since) => self.with_leader(|leader| {
-                leader.mark_follower_ineligible(now, (follower, since), settings, effects);
+                leader.mark_follower_ineligible(now, follower, since, settings, effects);
             }),
             Event::CheckIsr => {
                 self.with_leader(|leader| {
                     leader.maybe_shrink_isr(now, settings, effects);
                     // The high watermark can advance merely because time has passed: a follower outside the ISR no longer holds it back
                     // once that follower has lagged for too long. Also time out overdue requests, in case no other event arrives.
-                    leader.advance_high_watermark_and_answer(now, settings, effects);
+                    leader.advance_high_watermark(now, settings, effects);
                     leader.time_out_requests(now, effects);
                 });
             }
@@ -217,7 +220,7 @@ impl Partition {
                 state,
                 bounds,
             } => self.with_follower(|follower| {
-                follower.apply_offsets_from_fetch_response(leader_epoch, state, bounds, effects);
+                follower.on_replicated(leader_epoch, state, bounds, effects);
             }),
             Event::Diverged {
                 leader_epoch,
@@ -225,19 +228,14 @@ impl Partition {
                 end,
                 own,
             } => self.with_follower(|follower| {
-                follower.request_truncation_after_divergence(
-                    leader_epoch,
-                    (epoch, end),
-                    own,
-                    effects,
-                );
+                follower.on_diverged(leader_epoch, epoch, end, own, effects);
             }),
             Event::OutOfRange {
                 leader_epoch,
                 start,
                 end,
             } => self.with_follower(|follower| {
-                follower.on_fetch_offset_out_of_range(leader_epoch, (start, end), effects);
+                follower.on_fetch_offset_out_of_range(leader_epoch, start, end, effects);
             }),
             Event::Restarted(bounds) => {
                 self.with_follower(|follower| follower.on_log_reset(bounds));
@@ -248,25 +246,33 @@ impl Partition {
             }
             Event::Configure(settings) => {
                 self.settings = settings;
-                self.tier.take_if(|_| !settings.policy.is_tiered);
+                self.remote_log.take_if(|_| !settings.policy.is_tiered);
                 self.with_leader(|leader| {
-                    leader.advance_high_watermark_and_answer(now, settings, effects);
+                    leader.advance_high_watermark(now, settings, effects);
                 });
             }
-            Event::Tier(told) => {
-                let tier = self.tier.get_or_insert_default();
-                tier.floor = told.floor.or(tier.floor);
-                tier.no_writes_until = told.no_writes_until.max(tier.no_writes_until);
+            Event::RemoteLog(restrictions) => {
+                let remote_log = self.remote_log.get_or_insert_default();
+                remote_log.floor = restrictions.floor.or(remote_log.floor);
+                remote_log.no_writes_until =
+                    restrictions.no_writes_until.max(remote_log.no_writes_until);
             }
             Event::Produce {
                 ticket,
-                author,
+                origin,
                 acks,
                 deadline,
             } => {
-                let held = self.tier.as_ref().and_then(|it| it.no_writes_until);
-                if let Some(leader) = self.leader_or_refuse_write((ticket, author), held, effects) {
-                    leader.admit_or_refuse_produce((ticket, acks, deadline), settings, effects);
+                let no_writes_until = self.remote_log.as_ref().and_then(|it| it.no_writes_until);
+                if let Some(leader) =
+                    self.leader_or_refuse_write(ticket, origin, no_writes_until, effects)
+                {
+                    let request = PendingProduce {
+                        ticket,
+                        acks,
+                        deadline,
+                    };
+                    leader.on_produce(request, settings, effects);
                 }
             }
             Event::Appended {
@@ -276,7 +282,12 @@ impl Partition {
                 end,
             } => {
                 if let Some(leader) = self.leader_or_refuse(ticket, effects) {
-                    leader.on_appended(now, (ticket, acks, deadline), end, settings, effects);
+                    let request = PendingProduce {
+                        ticket,
+                        acks,
+                        deadline,
+                    };
+                    leader.on_appended(now, request, end, settings, effects);
                 }
             }
             Event::DeleteRecords {
@@ -285,9 +296,9 @@ impl Partition {
                 deadline,
             } => {
                 if let Some(leader) =
-                    self.leader_or_refuse_write((ticket, WriteOrigin::Client), None, effects)
+                    self.leader_or_refuse_write(ticket, WriteOrigin::Client, None, effects)
                 {
-                    leader.delete_records((ticket, before, deadline), settings, effects);
+                    leader.delete_records(ticket, before, deadline, settings, effects);
                 }
             }
             Event::Retain => {
@@ -330,7 +341,7 @@ impl Partition {
                 Ordering::Less => return,
                 Ordering::Equal => {
                     leader.apply_metadata(now, leadership);
-                    leader.advance_high_watermark_and_answer(now, self.settings, effects);
+                    leader.advance_high_watermark(now, self.settings, effects);
                     return;
                 }
                 Ordering::Greater => {
@@ -341,7 +352,7 @@ impl Partition {
             },
         };
         effects.push(Effect::StartEpoch(leader.epoch()));
-        leader.advance_high_watermark_and_answer(now, self.settings, effects);
+        leader.advance_high_watermark(now, self.settings, effects);
         self.role = Role::Leader(leader);
     }
 
@@ -400,24 +411,25 @@ impl Partition {
         }
     }
 
-    /// Returns the leader's state if `author` may write. Refuses the request `ticket` and returns `None` in these cases:
+    /// Returns the leader's state if `origin` may write. Refuses the request `ticket` and returns `None` in these cases:
     ///
     /// - This replica does not lead.
-    /// - Mirroring forbids writes by `author`.
-    /// - `author` names a leader epoch other than the current one.
-    /// - The current leader epoch is at most `held`, the last epoch in which tiered storage blocks writes.
+    /// - Mirroring forbids writes by `origin`.
+    /// - `origin` names a leader epoch other than the current one.
+    /// - The current leader epoch is at most `no_writes_until`, the last epoch in which tiered storage blocks writes.
     fn leader_or_refuse_write(
         &mut self,
-        (ticket, author): (RequestTicket, WriteOrigin),
-        held: Option<LeaderEpoch>,
+        ticket: RequestTicket,
+        origin: WriteOrigin,
+        no_writes_until: Option<LeaderEpoch>,
         effects: &mut Effects,
     ) -> Option<&mut Leader> {
-        let is_admitted = self.settings.policy.allows_writes_by(author);
+        let is_admitted = self.settings.policy.allows_writes_by(origin);
         let leader = self.leader_or_refuse(ticket, effects)?;
-        let is_outdated = matches!(author, WriteOrigin::InEpoch(epoch) if epoch != leader.epoch());
+        let is_outdated = matches!(origin, WriteOrigin::InEpoch(epoch) if epoch != leader.epoch());
         let outcome = if !is_admitted {
             RequestOutcome::Refused(Refusal::Mirrored)
-        } else if is_outdated || Some(leader.epoch()) <= held {
+        } else if is_outdated || Some(leader.epoch()) <= no_writes_until {
             RequestOutcome::Refused(Refusal::NotLeader)
         } else {
             return Some(leader);
@@ -426,7 +438,7 @@ impl Partition {
         None
     }
 
-    /// Returns the leader's state. If this replica does not lead, rejects the request that `ticket` identifies and returns `None`.
+    /// Returns the leader's state. If this replica does not lead, refuses the request that `ticket` identifies and returns `None`.
     fn leader_or_refuse(
         &mut self,
         ticket: RequestTicket,

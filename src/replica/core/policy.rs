@@ -36,11 +36,11 @@ pub(crate) enum WriteOrigin {
 }
 
 impl LogPolicy {
-    pub(crate) fn allows_writes_by(self, author: WriteOrigin) -> bool {
+    pub(crate) fn allows_writes_by(self, origin: WriteOrigin) -> bool {
         match self.writers {
             AllowedWriters::Clients => true,
             AllowedWriters::Mirror => false,
-            AllowedWriters::Markers => author == WriteOrigin::Marker,
+            AllowedWriters::Markers => origin == WriteOrigin::Marker,
         }
     }
 
@@ -52,10 +52,7 @@ impl LogPolicy {
 
     /// Returns the epoch that a leader records in its log. Returns `None` for a mirrored log, which must contain only the source
     /// cluster's leader epochs (invariant X1).
-    pub(crate) fn leader_epoch_unless_mirrored(
-        self,
-        leader_epoch: LeaderEpoch,
-    ) -> Option<LeaderEpoch> {
+    pub(crate) fn epoch_to_record(self, leader_epoch: LeaderEpoch) -> Option<LeaderEpoch> {
         (self.writers != AllowedWriters::Mirror).then_some(leader_epoch)
     }
 }

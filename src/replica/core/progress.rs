@@ -102,7 +102,7 @@ impl FollowerProgress {
     }
 
     /// Records that the controller has kept the follower out of the ISR or removed it. The follower is ineligible until it fetches again.
-    pub(crate) fn mark_rejected_by_controller(&mut self) {
+    pub(crate) fn mark_refused_by_controller(&mut self) {
         self.is_eligible = false;
     }
 

@@ -15,7 +15,7 @@ use ottla_storage::{DirectoryId, LogView, Offset};
 
 use super::{DirectoryMoves, MoveRequest};
 use crate::core::judge::WholeLogRemoval;
-use crate::directories::{call_io_thread_and_wait, log_key};
+use crate::directories::{call_io_thread, log_key};
 use crate::driver::evict_log;
 use crate::replicas::Replicas;
 use crate::view::View;
@@ -55,22 +55,22 @@ impl<C: Fn() -> bool> Mover<C> {
     pub(super) fn run(&self) {
         let mut copies: BTreeMap<ReplicaKey, (u64, Box<FutureLog>)> = BTreeMap::new();
         let mut has_waiting = false;
-        while let Some(wanted) = self.moves().wait_for_moves(has_waiting) {
+        while let Some(requests) = self.moves().wait_for_moves(has_waiting) {
             let mut begun = std::mem::take(&mut copies);
             has_waiting = false;
-            self.create_and_remove_future_dirs(None);
-            for wanted in wanted {
+            self.update_future_dirs(None);
+            for request in requests {
                 let copy = begun
-                    .remove(&wanted.key)
-                    .filter(|(number, _)| *number == wanted.number);
-                let course = self.advance_move(wanted, copy.map(|(_, copy)| *copy));
-                has_waiting |= !matches!(course, MoveStatus::Over);
-                if let MoveStatus::Copying(copy) = course {
-                    copies.insert(wanted.key, (wanted.number, copy));
+                    .remove(&request.key)
+                    .filter(|(number, _)| *number == request.number);
+                let status = self.advance_move(request, copy.map(|(_, copy)| *copy));
+                has_waiting |= !matches!(status, MoveStatus::Over);
+                if let MoveStatus::Copying(copy) = status {
+                    copies.insert(request.key, (request.number, copy));
                 }
             }
         }
-        self.create_and_remove_future_dirs(None);
+        self.update_future_dirs(None);
     }
 
     fn moves(&self) -> &DirectoryMoves {
@@ -84,8 +84,8 @@ impl<C: Fn() -> bool> Mover<C> {
     /// Creates a `-future` directory for each new move, and removes the `-future` directory of each ended move. After a restart, these
     /// directories determine which moves resume.
     /// `copying` is the replica that is being copied right now, if any. Its directories are left for a later call.
-    fn create_and_remove_future_dirs(&self, copying: Option<ReplicaKey>) {
-        for (key, to, is_wanted) in self.moves().take_started_and_ended_moves(copying) {
+    fn update_future_dirs(&self, copying: Option<ReplicaKey>) {
+        for (key, to, is_wanted) in self.moves().take_changed_moves(copying) {
             let (Some(dir), log) = (
                 self.dir(to).filter(|dir| dir.failure().is_none()),
                 log_key(key),
@@ -102,13 +102,13 @@ impl<C: Fn() -> bool> Mover<C> {
         }
     }
 
-    fn advance_move(&self, wanted: MoveRequest, copy: Option<FutureLog>) -> MoveStatus {
-        let (key, log) = (wanted.key, log_key(wanted.key));
+    fn advance_move(&self, request: MoveRequest, copy: Option<FutureLog>) -> MoveStatus {
+        let (key, log) = (request.key, log_key(request.key));
         let replica = self.replicas.find(key.topic, key.partition);
-        let course = match replica.map_or(Ok(MoveStatus::Over), |one| {
-            self.try_advance_move(&one, wanted, copy)
+        let status = match replica.map_or(Ok(MoveStatus::Over), |one| {
+            self.try_advance_move(&one, request, copy)
         }) {
-            Ok(course) => course,
+            Ok(status) => status,
             Err(MoveError::Stopped) => MoveStatus::Waits,
             Err(error @ (MoveError::Offline | MoveError::NoRoom)) => {
                 tracing::error!(%log, %error, "the move of a replica to another directory failed, and will not be retried");
@@ -119,23 +119,23 @@ impl<C: Fn() -> bool> Mover<C> {
                 MoveStatus::Waits
             }
         };
-        if matches!(course, MoveStatus::Over) {
-            self.moves().remove_ended_move(wanted);
+        if matches!(status, MoveStatus::Over) {
+            self.moves().remove_ended_move(request);
         }
-        course
+        status
     }
 
     fn try_advance_move(
         &self,
         replica: &Replica,
-        wanted: MoveRequest,
+        request: MoveRequest,
         mut copy: Option<FutureLog>,
     ) -> Result<MoveStatus, MoveError> {
         let from = replica.directory().and_then(|id| self.dir(id));
-        let (Some(from), Some(to)) = (from, self.dir(wanted.to)) else {
+        let (Some(from), Some(to)) = (from, self.dir(request.to)) else {
             return Ok(MoveStatus::Waits);
         };
-        if !self.moves().should_continue_move(wanted) {
+        if !self.moves().should_continue_move(request) {
             return Err(MoveError::Stopped);
         }
         if from.id() == to.id() {
@@ -144,23 +144,17 @@ impl<C: Fn() -> bool> Mover<C> {
         if from.failure().is_some() || to.failure().is_some() {
             return Err(MoveError::Offline);
         }
-        if to.log(log_key(wanted.key)).is_some() {
+        if to.log(log_key(request.key)).is_some() {
             // An earlier move was interrupted, and left a copy of the log in the destination.
             if replica.assigned_directory() == from.id() {
                 let eviction = WholeLogRemoval::Superseded { is_twin: false };
-                evict_log(
-                    (to, log_key(wanted.key)),
-                    None,
-                    eviction,
-                    Duration::ZERO,
-                    (),
-                );
+                evict_log(to, log_key(request.key), None, eviction, Duration::ZERO, ());
             }
             return Ok(MoveStatus::Waits);
         }
         copy.take_if(|copy| !copy.is_from(from));
         if copy.is_none() {
-            copy = to.begin_future(from, log_key(wanted.key))?;
+            copy = to.begin_future(from, log_key(request.key))?;
         }
         replica.ask_open();
         let Some(mut copy) = copy else {
@@ -168,21 +162,21 @@ impl<C: Fn() -> bool> Mover<C> {
             replica.request_log_creation();
             return Ok(MoveStatus::Waits);
         };
-        if self.try_copy_until_caught_up(replica, wanted, &mut copy)?
+        if self.try_copy_until_caught_up(replica, request, &mut copy)?
             && self.can_switch_to_copy_quickly(replica, from, to)
-            && self.moves().try_begin_switch_to_copy(wanted)
+            && self.moves().try_begin_switch_to_copy(request)
         {
-            let course = match replica.take_log_for_move() {
+            let status = match replica.take_log_for_move() {
                 Some(log) => self
-                    .switch_to_copy(replica, log, (from, to), copy)
+                    .switch_to_copy(replica, log, from, to, copy)
                     .map(|()| MoveStatus::Over),
                 None => Ok(MoveStatus::Copying(Box::new(copy))),
             };
             self.moves().end_switch_to_copy();
             self.replicas
                 .directory_manager()
-                .queue_directory_report(wanted.key);
-            return course;
+                .queue_directory_report(request.key);
+            return status;
         }
         Ok(MoveStatus::Copying(Box::new(copy)))
     }
@@ -192,7 +186,7 @@ impl<C: Fn() -> bool> Mover<C> {
     fn try_copy_until_caught_up(
         &self,
         replica: &Replica,
-        wanted: MoveRequest,
+        request: MoveRequest,
         copy: &mut FutureLog,
     ) -> Result<bool, MoveError> {
         let moves = self.moves();
@@ -203,10 +197,10 @@ impl<C: Fn() -> bool> Mover<C> {
             let (began, mut size) = (moves.clock.mono(), copy.size_bytes());
             let copied = copy.catch_up(&view, &mut |bytes, end: Offset| {
                 size += bytes;
-                moves.record_progress(wanted, size, end);
-                self.throttle_copy(replica, wanted, bytes)
+                moves.record_progress(request, size, end);
+                self.throttle_copy(replica, request, bytes)
             })?;
-            moves.record_progress(wanted, copy.size_bytes(), view.log_end());
+            moves.record_progress(request, copy.size_bytes(), view.log_end());
             if copied <= FINAL_COPY_ROUND_BYTES_MAX
                 || moves.clock.mono().since(began) <= FINAL_COPY_ROUND_TIME_MAX
             {
@@ -217,11 +211,11 @@ impl<C: Fn() -> bool> Mover<C> {
     }
 
     /// Charges `bytes` to the throttle, and waits if the rate is exceeded. Returns whether the copying should continue.
-    fn throttle_copy(&self, replica: &Replica, wanted: MoveRequest, bytes: u64) -> bool {
+    fn throttle_copy(&self, replica: &Replica, request: MoveRequest, bytes: u64) -> bool {
         let moves = self.moves();
         moves.throttle.passed(moves.clock.mono(), bytes);
-        while moves.should_continue_move(wanted) && self.is_replica_in_service(replica) {
-            self.create_and_remove_future_dirs(Some(wanted.key));
+        while moves.should_continue_move(request) && self.is_replica_in_service(replica) {
+            self.update_future_dirs(Some(request.key));
             let Some(wait) = moves.throttle.closed_for(moves.clock.mono()) else {
                 return true;
             };
@@ -248,11 +242,12 @@ impl<C: Fn() -> bool> Mover<C> {
         &self,
         replica: &Replica,
         log: PartitionLog,
-        (from, to): (&LogDir, &LogDir),
+        from: &LogDir,
+        to: &LogDir,
         copy: FutureLog,
     ) -> Result<(), MoveError> {
         let (key, view) = (replica.key(), log.view());
-        if let Err(error) = close_log_and_wait(from, log).and_then(|()| copy.finish(&view)) {
+        if let Err(error) = close_log_blocking(from, log).and_then(|()| copy.finish(&view)) {
             replica.post_open_result(self.reopen_log_with_retries(replica, from));
             return Err(error);
         }
@@ -297,7 +292,7 @@ impl<C: Fn() -> bool> Mover<C> {
         let eviction = WholeLogRemoval::Moved {
             has_copy: to.log(log_key(key)).is_some(),
         };
-        evict_log((from, log_key(key)), None, eviction, Duration::ZERO, alive);
+        evict_log(from, log_key(key), None, eviction, Duration::ZERO, alive);
         while ended.recv_timeout(STOP_CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout)
             && self.is_dir_healthy(from)
             && !from.is_disk_full()
@@ -350,8 +345,8 @@ fn log_view_if_open(replica: &Replica) -> Option<Arc<LogView>> {
     }
 }
 
-fn close_log_and_wait(dir: &LogDir, log: PartitionLog) -> Result<(), MoveError> {
-    match call_io_thread_and_wait(|done| dir.close(log, done)) {
+fn close_log_blocking(dir: &LogDir, log: PartitionLog) -> Result<(), MoveError> {
+    match call_io_thread(|done| dir.close(log, done)) {
         Some(Ok(())) => Ok(()),
         _ if dir.failure().is_some() => Err(MoveError::Offline),
         _ => Err(MoveError::Shortage),

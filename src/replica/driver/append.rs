@@ -21,7 +21,7 @@ use super::super::core::effect::{self, Acks, Refusal, RequestTicket};
 use super::super::core::first_batch::FirstBatchCheck;
 use super::super::producer_holds;
 use super::super::request::{Batch, Done, Produce, Request, RequestError, Writer};
-use super::{Driver, EventGroupState, Log, PendingRequest};
+use super::{Driver, Log, PendingRequest, TurnState};
 
 /// A batch that the state machine has accepted for appending. Consecutive batches are written to the log together.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(super) struct PendingAppend {
 /// Checks and collects the producer ids that are new to the log, while the batches of one write are prepared.
 struct NewProducerIds<'a> {
     now: MonoMillis,
-    asked: &'a HashMap<RequestTicket, PendingRequest>,
+    pending_requests: &'a HashMap<RequestTicket, PendingRequest>,
     first_batches: &'a Mutex<FirstBatchCheck>,
     /// The new producers that have a batch in this write.
     prepared: Vec<NewProducer<'a>>,
@@ -52,7 +52,7 @@ struct NewProducer<'a> {
 impl<'a> NewProducerIds<'a> {
     /// If the batch's producer is new to the log, checks the client's limit on producer ids and the first sequence number, and returns
     /// the producer.
-    fn admit_producer_if_new(
+    fn admit_new_producer(
         &mut self,
         log: &mut PartitionLog,
         append: &PendingAppend,
@@ -70,8 +70,8 @@ impl<'a> NewProducerIds<'a> {
         if !is_new {
             return Ok(None);
         }
-        let asked = self.asked.get(&append.ticket);
-        let holder = asked.and_then(|it| it.by.asker.holder());
+        let pending = self.pending_requests.get(&append.ticket);
+        let holder = pending.and_then(|it| it.by.asker.holder());
         if let Some(holder) = holder {
             producer_holds::check_producer_id_limit(holder)
                 .map_err(RequestError::TooManyProducers)?;
@@ -116,16 +116,16 @@ impl Driver {
             self.forget_source_cluster_producers();
             let Log::Open(log) = &mut self.log else { break };
             let wall = self.clock.wall();
-            let mut newcomers = NewProducerIds {
+            let mut new_producers = NewProducerIds {
                 now,
-                asked: &self.asked,
+                pending_requests: &self.pending_requests,
                 first_batches: &self.first_batches,
                 prepared: Vec::new(),
             };
             let count = append_in_one_write(
                 log,
                 rest,
-                &mut newcomers,
+                &mut new_producers,
                 wall,
                 &self.config.policy,
                 &mut self.turn,
@@ -135,13 +135,13 @@ impl Driver {
                 self.requeue_appends(now, appends.split_off(start));
                 break;
             }
-            for NewProducer { id, holder } in newcomers.prepared {
+            for NewProducer { id, holder } in new_producers.prepared {
                 if log.producers().get(id).is_none() {
                     continue;
                 }
                 self.first_batches.lock().forget_producer(id);
                 if let Some(holder) = holder {
-                    self.producer_holds.attribute_new_id_to_client(
+                    self.producer_accounting.attribute_new_id_to_client(
                         holder,
                         wall,
                         log.config().producers.expiry,
@@ -170,7 +170,7 @@ impl Driver {
     fn requeue_appends(&mut self, now: MonoMillis, appends: Vec<PendingAppend>) {
         let requests = appends.into_iter().filter_map(|append| {
             Some(Request::Produce(Produce {
-                by: self.asked.remove(&append.ticket)?.by,
+                by: self.pending_requests.remove(&append.ticket)?.by,
                 batch: append.batch,
                 acks: append.acks,
                 deadline: append.deadline,
@@ -209,10 +209,10 @@ impl Driver {
             Some(Err(error)) => return self.turn.answers.push((ticket, Err(error))),
             None => return,
         };
-        if let Some(asked) = self.asked.get_mut(&ticket) {
+        if let Some(pending) = self.pending_requests.get_mut(&ticket) {
             let leader_epoch = append.leader_epoch;
             let base_offset = at.base_offset;
-            asked.done = Some(Done {
+            pending.done = Some(Done {
                 base_offset,
                 log_append_time,
                 log_start,
@@ -252,10 +252,10 @@ fn is_retry_of_earlier_batch(batch: &Batch, first: AppendedBatch, policy: &Polic
 fn append_in_one_write(
     log: &mut PartitionLog,
     appends: &mut [PendingAppend],
-    newcomers: &mut NewProducerIds<'_>,
+    new_producers: &mut NewProducerIds<'_>,
     now: WallMillis,
     policy: &Policy,
-    turn: &mut EventGroupState,
+    turn: &mut TurnState,
     traffic: &ReplicaTraffic,
 ) -> usize {
     let mut count = 0;
@@ -268,8 +268,8 @@ fn append_in_one_write(
         ..*policy
     };
     for append in appends.iter_mut() {
-        let newcomer = match newcomers.admit_producer_if_new(log, append) {
-            Ok(newcomer) => newcomer,
+        let new_producer = match new_producers.admit_new_producer(log, append) {
+            Ok(new_producer) => new_producer,
             Err(error) => {
                 append.result = Some(Err(error));
                 count += 1;
@@ -313,7 +313,7 @@ fn append_in_one_write(
                 break;
             }
             Ok(prepared) => {
-                newcomers.prepared.extend(newcomer);
+                new_producers.prepared.extend(new_producer);
                 append.result = Some(Ok(prepared));
             }
         }

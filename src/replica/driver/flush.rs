@@ -27,14 +27,14 @@ impl Driver {
     }
 
     pub(super) fn unflushed_offsets(&self) -> Option<Range<Offset>> {
-        let is_known = matches!(self.log, Log::Open(_) | Log::Unwritten(_) | Log::Making);
+        let is_known = matches!(self.log, Log::Open(_) | Log::Unwritten(_) | Log::Creating);
         let bounds = self.log_bounds();
         (is_known && self.config.settings.flush_on_ack).then_some(bounds.flushed_end..bounds.end)
     }
 
     pub(super) fn on_flushed(&mut self, now: MonoMillis) {
-        if let Some(asked) = self.flush_requested_at.take() {
-            let waited = now.as_millis().saturating_sub(asked.as_millis());
+        if let Some(requested_at) = self.flush_requested_at.take() {
+            let waited = now.as_millis().saturating_sub(requested_at.as_millis());
             self.counters.awaited_flush_millis.add(waited);
             self.counters.awaited_flushes.add(1);
         }

@@ -41,18 +41,15 @@ impl Driver {
         let event = match from.answer {
             Answer::Records { records, state } => {
                 if follower.must_discard_log(state.log_start, log.view().last_epoch()) {
-                    return drop(self.remove_records_or_go_offline(
-                        now,
-                        &Removal::BehindLeader(state.log_start),
-                    ));
+                    return drop(self.remove_records(now, &Removal::BehindLeader(state.log_start)));
                 }
                 if shares_start && state.log_start < log.log_start() {
                     return self.lower_log_start_if_due(now, state.log_start);
                 }
                 self.damage.starts_after_leader_since = None;
-                let trouble = &mut self.damage.trouble;
-                if trouble.aligned != Some(leader_epoch) || trouble.conflict.is_some() {
-                    (trouble.aligned, trouble.conflict) = (Some(leader_epoch), None);
+                let damage_state = &mut self.damage.state;
+                if damage_state.aligned != Some(leader_epoch) || damage_state.conflict.is_some() {
+                    (damage_state.aligned, damage_state.conflict) = (Some(leader_epoch), None);
                     self.damage.is_stale = true;
                 }
 
@@ -71,10 +68,10 @@ impl Driver {
                 }
                 let bounds = log_bounds(log);
                 let is_back = |refetch: &mut TailRefetchState| {
-                    bounds.end >= trouble.former_end
+                    bounds.end >= damage_state.former_end
                         || (!refetch.was_aligned && bounds.end >= state.high_watermark)
                 };
-                if !has_hole_at_end && trouble.refetch.take_if(is_back).is_some() {
+                if !has_hole_at_end && damage_state.refetch.take_if(is_back).is_some() {
                     self.damage.is_stale = true;
                 }
                 match result {
@@ -123,7 +120,7 @@ impl Driver {
         match from.answer {
             Answer::Records { records, state } if records.is_empty() => {
                 // Record that this follower's log is a prefix of the leader's log. That needs no check, because the local log is empty.
-                self.damage.trouble.aligned = Some(from.leader_epoch);
+                self.damage.state.aligned = Some(from.leader_epoch);
                 self.damage.is_stale = true;
                 let replicated = effect::Event::Replicated {
                     leader_epoch: from.leader_epoch,
@@ -142,15 +139,15 @@ impl Driver {
     ///
     /// Normally each leader epoch needs a new confirmation, which comes with a fetch response. An idle partition would not get one,
     /// because fetch responses omit idle partitions.
-    pub(super) fn keep_log_confirmed_in_next_epoch(&mut self, next: &FollowerMetadata) {
+    pub(super) fn carry_alignment_over(&mut self, next: &FollowerMetadata) {
         let before = self.core.follower().map(Follower::metadata);
         let goes_on = before.is_some_and(|before| {
             before.leader == next.leader
                 && before.leader_epoch.next() == Some(next.leader_epoch)
-                && self.damage.trouble.aligned == Some(before.leader_epoch)
+                && self.damage.state.aligned == Some(before.leader_epoch)
         });
         if goes_on {
-            self.damage.trouble.aligned = Some(next.leader_epoch);
+            self.damage.state.aligned = Some(next.leader_epoch);
         }
     }
 

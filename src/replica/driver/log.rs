@@ -35,7 +35,7 @@ pub(super) enum Log {
     /// pause after a failed attempt to create the files.
     Unwritten(MonoMillis),
     /// The I/O thread is creating the log's files.
-    Making,
+    Creating,
     Open(Box<PartitionLog>),
     /// The log is closed for a repair or for a move to another directory. Readers keep using the view from before it was closed.
     Moving(Arc<LogView>),
@@ -51,7 +51,11 @@ impl Log {
     pub(super) fn blocks_requests(&self) -> bool {
         matches!(
             self,
-            Self::Closed | Self::Opening { .. } | Self::Recovering | Self::Making | Self::Moving(_)
+            Self::Closed
+                | Self::Opening { .. }
+                | Self::Recovering
+                | Self::Creating
+                | Self::Moving(_)
         )
     }
 }
@@ -68,7 +72,7 @@ pub(super) enum LogActionOnStop {
 /// A guard that is dropped when the attempt to close a log has ended. A shutdown waits until all clones have been dropped.
 pub(crate) type CloseGuard = mpsc::SyncSender<()>;
 
-/// The channel through which the driver lends its log to the thread that moves it to another directory. If the log is not available,
+/// The channel through which the driver hands its log to the thread that moves it to another directory. If the log is not available,
 /// the driver drops this sender instead. The thread gives the log back through
 /// [`Replica::post_open_result`](super::super::Replica::post_open_result).
 pub(crate) type LogSender = mpsc::SyncSender<PartitionLog>;
@@ -88,7 +92,7 @@ impl Driver {
         let replica = self.replica.upgrade()?;
         let compaction = &self.config.log.compaction;
         if !compaction.is_enabled || !self.directories.log_has_records(&replica) {
-            return self.run_closed_log_retention_if_leader(now, replica);
+            return self.expire_closed_log(now, replica);
         }
         let has_work =
             compaction.lag_max.is_some() || self.directories.log_has_inactive_segments(&replica);
@@ -101,17 +105,14 @@ impl Driver {
             self.open_log_if_closed(now);
             return None;
         };
-        Some(
-            self.run_closed_log_retention_if_leader(now, replica)?
-                .min(idle_at),
-        )
+        Some(self.expire_closed_log(now, replica)?.min(idle_at))
     }
 
     fn start_opening_log(&mut self, now: MonoMillis) {
         let Some(replica) = self.replica.upgrade() else {
             return;
         };
-        let is_led = matches!(self.part, Some(AssignedRole::Lead(_)));
+        let is_led = matches!(self.pending_role, Some(AssignedRole::Lead(_)));
         let config = self.config.log.clone();
         match self.directories.open_log(replica, config, is_led) {
             OpenStatus::UnderWay => self.log = Log::Opening { is_scanned: false },
@@ -128,7 +129,7 @@ impl Driver {
         let is_due = matches!(self.log, Log::Unwritten(after) if after <= now);
         if let Some(replica) = self.replica.upgrade().filter(|_| is_due) {
             self.turn.is_changed = true;
-            self.log = Log::Making;
+            self.log = Log::Creating;
             self.directories
                 .create_log(replica, self.config.log.clone());
         }
@@ -160,10 +161,7 @@ impl Driver {
         log.hold_deletes();
         // Record the current leader epoch in the log again. A newly created or recovered log knows only the epochs that have records.
         if let RoleState::Leads(state) = self.core.role_state()
-            && let Some(epoch) = self
-                .core
-                .policy()
-                .leader_epoch_unless_mirrored(state.leader_epoch)
+            && let Some(epoch) = self.core.policy().epoch_to_record(state.leader_epoch)
         {
             log.assign_epoch(epoch);
         }
@@ -187,7 +185,7 @@ impl Driver {
                 // A repair may have restored records that fetches are waiting for. Forget what was last published to readers, so that the
                 // next `publish_view` wakes those fetches.
                 self.published_state = None;
-                self.go_offline_if_invariant_broken(now);
+                self.enforce_invariants(now);
                 self.on_bounds_changed(now);
                 self.apply_pending_role(now);
             }
@@ -226,10 +224,10 @@ impl Driver {
     ) {
         let is_scanned = match std::mem::replace(&mut self.log, Log::Gone) {
             Log::Opening { is_scanned } => is_scanned,
-            Log::Making => return self.on_log_created(now, result),
+            Log::Creating => return self.on_log_created(now, result),
             Log::Moving(_) => return self.on_log_reopened(now, result),
-            Log::Doomed(disposal) => {
-                self.apply_stop_action_to_log(result.ok().map(|opened| opened.log), disposal);
+            Log::Doomed(action) => {
+                self.apply_stop_action_to_log(result.ok().map(|opened| opened.log), action);
                 return;
             }
             other => unreachable!("only one opening is under way: {other:?}"),
@@ -294,7 +292,7 @@ impl Driver {
                 }
                 _ => {}
             },
-            // Nothing to do here, because the driver tries to resume the waiting requests after each group of events.
+            // Nothing to do here, because the driver tries to resume the waiting requests after each turn.
             LogEvent::CaughtUp => {}
             LogEvent::CleanerWaits => {
                 if let Log::Open(log) = &mut self.log {
@@ -311,43 +309,41 @@ impl Driver {
         }
     }
 
-    /// Stops the replica permanently. Pending requests are refused, and the log is handled as `disposal` says.
+    /// Stops the replica permanently. Pending requests are refused, and the log is handled as `action` says.
     pub(super) fn stop_replica(
         &mut self,
         now: MonoMillis,
         event: effect::Event,
-        disposal: LogActionOnStop,
+        action: LogActionOnStop,
     ) {
         self.turn.is_changed = true;
         self.damage.is_stale = true;
-        self.part = None;
+        self.pending_role = None;
         self.run_state_machine(now, event);
         match std::mem::replace(&mut self.log, Log::Gone) {
-            Log::Open(log) => self.apply_stop_action_to_log(Some(*log), disposal),
+            Log::Open(log) => self.apply_stop_action_to_log(Some(*log), action),
             Log::Closed | Log::Unavailable | Log::Recovering | Log::Unwritten(_) => {
-                self.apply_stop_action_to_log(None, disposal);
+                self.apply_stop_action_to_log(None, action);
             }
-            Log::Opening { .. } | Log::Making | Log::Moving(_) => {
-                self.log = Log::Doomed(disposal);
+            Log::Opening { .. } | Log::Creating | Log::Moving(_) => {
+                self.log = Log::Doomed(action);
             }
-            Log::Doomed(earlier) => self.log = Log::Doomed(merge_stop_actions(earlier, disposal)),
+            Log::Doomed(earlier) => self.log = Log::Doomed(merge_stop_actions(earlier, action)),
             // An offline log must still be removed when its replica is deleted.
-            Log::Gone if matches!(disposal, LogActionOnStop::Evict(_)) => {
-                self.apply_stop_action_to_log(None, disposal);
+            Log::Gone if matches!(action, LogActionOnStop::Evict(_)) => {
+                self.apply_stop_action_to_log(None, action);
             }
             Log::Gone => {}
         }
     }
 
-    fn apply_stop_action_to_log(&self, log: Option<PartitionLog>, disposal: LogActionOnStop) {
+    fn apply_stop_action_to_log(&self, log: Option<PartitionLog>, action: LogActionOnStop) {
         let Some(replica) = self.replica.upgrade() else {
             return;
         };
-        match (log, disposal) {
+        match (log, action) {
             (None, LogActionOnStop::Keep | LogActionOnStop::Close(_)) => {}
-            (Some(log), LogActionOnStop::Keep) => self
-                .directories
-                .close_log_unless_directory_failed(&replica, log),
+            (Some(log), LogActionOnStop::Keep) => self.directories.close_kept_log(&replica, log),
             (Some(log), LogActionOnStop::Close(closing)) => {
                 self.directories
                     .close_log(&replica, log, move || drop(closing));

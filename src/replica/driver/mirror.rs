@@ -29,24 +29,24 @@ impl Driver {
         }
     }
 
-    pub(super) fn handle_mirror_request(&mut self, now: MonoMillis, asked: MirrorChangeRequest) {
-        let result = self.apply_mirrored_log_change(now, &asked);
+    pub(super) fn handle_mirror_request(&mut self, now: MonoMillis, request: MirrorChangeRequest) {
+        let result = self.apply_mirrored_log_change(now, &request);
         self.publish_view();
         // The send fails if the mirror has stopped waiting. The mirror then learns the result from the partition's view.
-        let _ = asked.done.send(result);
+        let _ = request.done.send(result);
     }
 
     fn apply_mirrored_log_change(
         &mut self,
         now: MonoMillis,
-        asked: &MirrorChangeRequest,
+        request: &MirrorChangeRequest,
     ) -> Result<(), NotTaken> {
-        if !self.core.is_mirror_leader_in_epoch(asked.leader_epoch) {
+        if !self.core.is_mirror_leader_in_epoch(request.leader_epoch) {
             return Err(NotTaken::Outdated);
         }
         self.start_creating_log_if_due(now);
         let log = match &mut self.log {
-            Log::Open(log) if log.log_end() == asked.log_end => log,
+            Log::Open(log) if log.log_end() == request.log_end => log,
             Log::Unwritten(_) => {
                 return Err(NotTaken::Disk(
                     "the log's files cannot be created".to_owned(),
@@ -54,10 +54,10 @@ impl Driver {
             }
             _ => return Err(NotTaken::Outdated),
         };
-        let removal = match &asked.step {
+        let removal = match &request.step {
             Step::Append(records) => {
                 let appended = log.append_history(records, self.clock.wall());
-                let count = log.log_end().since(asked.log_end).unwrap_or(0);
+                let count = log.log_end().since(request.log_end).unwrap_or(0);
                 // A failed append may still have written some batches, but does not report their size. Count them as one byte, which is
                 // enough to signal new records to waiting readers.
                 let bytes = appended
@@ -74,8 +74,8 @@ impl Driver {
                     Err(error) => Err(map_append_error(&error)),
                 };
             }
-            Step::StartAt(start) => Removal::SourceDeleted(asked.leader_epoch, *start),
-            Step::SetAside(from) => Removal::Reversal(asked.leader_epoch, *from),
+            Step::StartAt(start) => Removal::SourceDeleted(request.leader_epoch, *start),
+            Step::SetAside(from) => Removal::Reversal(request.leader_epoch, *from),
         };
         self.try_remove_records(now, &removal)
             .map_err(|error| match error {

@@ -1,5 +1,5 @@
-//! Publishes the snapshot of the partition that readers use (`View`), and then answers requests. Because of this order, an append is in the
-//! snapshot before it is acknowledged.
+//! Publishes the partition's `View` for readers, and then answers requests. Because of this order, an append is in the
+//! view before it is acknowledged.
 
 use super::super::core::effect::{Refusal, RequestOutcome};
 use super::super::core::partition::RoleState;
@@ -9,32 +9,30 @@ use super::{AssignedRole, Driver, Log};
 
 impl Driver {
     pub(super) fn publish_view(&mut self) {
-        let standing = self.core.role_state();
-        if !self.turn.is_changed && self.published_state == Some(standing) {
+        let role_state = self.core.role_state();
+        if !self.turn.is_changed && self.published_state == Some(role_state) {
             return;
         }
         let pending_role_needs_log = self.pending_role_needs_log();
-        let is_being_made = matches!(self.log, Log::Making);
-        let view = match (standing, &mut self.log) {
-            (RoleState::Leads(state), Log::Unwritten(_) | Log::Making) => View::Led(Led {
+        let is_being_created = matches!(self.log, Log::Creating);
+        let view = match (role_state, &mut self.log) {
+            (RoleState::Leads(state), Log::Unwritten(_) | Log::Creating) => View::Led(Led {
                 state,
-                log: self.directories.empty_log_view(
-                    self.core
-                        .policy()
-                        .leader_epoch_unless_mirrored(state.leader_epoch),
-                ),
+                log: self
+                    .directories
+                    .empty_log_view(self.core.policy().epoch_to_record(state.leader_epoch)),
             }),
             (
                 RoleState::Follows {
                     following,
                     high_watermark,
                 },
-                Log::Unwritten(_) | Log::Making,
+                Log::Unwritten(_) | Log::Creating,
             ) => View::Followed(Followed {
                 leader: following.leader,
                 leader_epoch: following.leader_epoch,
                 high_watermark,
-                is_fetchable: !is_being_made,
+                is_fetchable: !is_being_created,
                 flushing_from: None,
                 reported_start: ottla_storage::Offset::ZERO,
                 log: self.directories.empty_log_view(None),
@@ -98,12 +96,12 @@ impl Driver {
             }
         };
         let change = self.diff_against_published_view(&view);
-        let before = self.published_state.replace(standing);
+        let before = self.published_state.replace(role_state);
         self.turn.is_changed = false;
         self.published.publish(view, change);
-        let is_offline = standing == RoleState::Refuses(Refusal::Offline);
+        let is_offline = role_state == RoleState::Refuses(Refusal::Offline);
         if is_offline
-            && before != Some(standing)
+            && before != Some(role_state)
             && let Some(replica) = self.replica.upgrade()
         {
             // Report the offline replica, so that the controller can elect another leader. This must follow the `publish` call above,
@@ -114,7 +112,7 @@ impl Driver {
 
     /// Whether the replica will lead, or fetch from a leader, once its log is open.
     fn pending_role_needs_log(&self) -> bool {
-        match &self.part {
+        match &self.pending_role {
             Some(AssignedRole::Lead(_)) => true,
             Some(AssignedRole::Follow(following)) => following.leader.is_some(),
             None => false,
@@ -167,10 +165,10 @@ impl Driver {
     pub(super) fn send_pending_answers(&mut self) {
         let mut answers = std::mem::take(&mut self.turn.answers);
         for (ticket, answer) in answers.drain(..) {
-            let Some(asked) = self.asked.remove(&ticket) else {
+            let Some(pending) = self.pending_requests.remove(&ticket) else {
                 continue;
             };
-            let outcome = match (answer, asked.done) {
+            let outcome = match (answer, pending.done) {
                 (Ok(RequestOutcome::Done), Some(done)) => Ok(done),
                 (Ok(RequestOutcome::Done), None) => {
                     unreachable!("success for what was not appended")
@@ -184,7 +182,7 @@ impl Driver {
                 (Ok(RequestOutcome::Refused(refusal)), _) => Err(refusal.into()),
                 (Err(error), _) => Err(error),
             };
-            asked.by.tell(outcome);
+            pending.by.tell(outcome);
         }
         self.turn.answers = answers;
     }

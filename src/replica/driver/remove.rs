@@ -40,8 +40,8 @@ impl Driver {
         last_epoch: Option<LeaderEpoch>,
     ) -> ReplicaFacts {
         ReplicaFacts {
-            standing: self.core.role_state(),
-            next_epoch: self.part.as_ref().map(AssignedRole::leader_epoch),
+            role_state: self.core.role_state(),
+            next_epoch: self.pending_role.as_ref().map(AssignedRole::leader_epoch),
             policy: self.core.policy(),
             floor: self.core.remote_log_end(),
             bounds,
@@ -59,30 +59,30 @@ impl Driver {
     }
 
     /// Takes the replica offline if its open log breaks an invariant. Call this after a role change, a removal of records or a reopen.
-    pub(super) fn go_offline_if_invariant_broken(&mut self, now: MonoMillis) {
-        if let Some(Err(breach)) = self
+    pub(super) fn enforce_invariants(&mut self, now: MonoMillis) {
+        if let Some(Err(violation)) = self
             .replica_facts_if_log_open()
             .map(|facts| facts.check_invariants())
         {
-            self.stop_for_broken_invariant(now, breach);
+            self.stop_for_broken_invariant(now, violation);
         }
     }
 
-    fn stop_for_broken_invariant(&mut self, now: MonoMillis, breach: InvariantViolation) {
+    fn stop_for_broken_invariant(&mut self, now: MonoMillis, violation: InvariantViolation) {
         if let Some(replica) = self.replica.upgrade() {
             let (topic, partition) = (replica.topic(), replica.key().partition.get());
-            tracing::error!(%topic, partition, %breach, "a log breaks an invariant, so its replica \
+            tracing::error!(%topic, partition, breach = %violation, "a log breaks an invariant, so its replica \
                 stops and keeps its files; see docs/disks.md");
             self.directories
                 .lock_invariant_violations()
-                .insert(replica.key(), breach);
+                .insert(replica.key(), violation);
         }
         self.stop_replica(now, Event::Offline, LogActionOnStop::Keep);
     }
 
     /// Like [`Self::try_remove_records`], but takes the replica offline if the truncation fails permanently. As an exception, such a
     /// failure leaves the replica online if its log is suspected of damage.
-    pub(super) fn remove_records_or_go_offline(
+    pub(super) fn remove_records(
         &mut self,
         now: MonoMillis,
         removal: &Removal,
@@ -114,14 +114,16 @@ impl Driver {
             .replica_facts_if_log_open()
             .ok_or(RemovalError::Declined)?;
         match facts.decide_removal(removal) {
-            Ok(step) => {
+            Ok(action) => {
                 return self
-                    .execute_removal(now, removal, step)
+                    .execute_removal(now, removal, action)
                     .map_err(RemovalError::Failed);
             }
             Err(RemovalRefusal::Unfounded) => {}
             Err(RemovalRefusal::Conflict(from)) => self.note_conflict_with_leader(from),
-            Err(RemovalRefusal::Broken(breach)) => self.stop_for_broken_invariant(now, breach),
+            Err(RemovalRefusal::Broken(violation)) => {
+                self.stop_for_broken_invariant(now, violation);
+            }
         }
         Err(RemovalError::Declined)
     }
@@ -130,7 +132,7 @@ impl Driver {
         &mut self,
         now: MonoMillis,
         removal: &Removal,
-        step: RemovalAction,
+        action: RemovalAction,
     ) -> Result<(), TruncateError> {
         let (wall, leads) = (self.clock.wall(), self.is_leader());
         let committed = self.core.high_watermark().unwrap_or_default();
@@ -138,7 +140,7 @@ impl Driver {
             return Ok(());
         };
         let before = log_bounds(log);
-        match step {
+        match action {
             RemovalAction::Truncate(to, RemovedDataHandling::Deleted) => {
                 log.truncate_to(to, wall).map(drop)?;
             }
@@ -151,7 +153,7 @@ impl Driver {
             }
             RemovalAction::AdvanceStart(_) | RemovalAction::Expire => {
                 let view = log.view();
-                if let RemovalAction::AdvanceStart(to) = step {
+                if let RemovalAction::AdvanceStart(to) = action {
                     log.advance_log_start(to);
                 }
                 if leads && !self.core.policy().is_tiered {
@@ -170,10 +172,10 @@ impl Driver {
             }
         }
         let after = log_bounds(log);
-        self.report_removal(removal, step, before, after);
+        self.report_removal(removal, action, before, after);
         self.end_at_clean_stop = self.end_at_clean_stop.min(after.end);
         if matches!(
-            (step, leads),
+            (action, leads),
             (RemovalAction::Restart(..), _) | (RemovalAction::Truncate(..), true)
         ) {
             // Forget what was last published to readers. The next `publish_view` then sees a change, and wakes every waiting fetch.
@@ -182,7 +184,7 @@ impl Driver {
         } else {
             self.on_bounds_changed(now);
         }
-        self.go_offline_if_invariant_broken(now);
+        self.enforce_invariants(now);
         Ok(())
     }
 
@@ -190,7 +192,7 @@ impl Driver {
     fn report_removal(
         &self,
         removal: &Removal,
-        step: RemovalAction,
+        action: RemovalAction,
         before: LogBounds,
         after: LogBounds,
     ) {
@@ -200,9 +202,9 @@ impl Driver {
         };
         let (topic, partition) = (replica.topic(), replica.key().partition.get());
         let why = removal.reason();
-        let (first, fate) = match step {
-            RemovalAction::Truncate(_, fate) => (after.end, fate),
-            RemovalAction::Restart(_, fate) => (before.start, fate),
+        let (first, handling) = match action {
+            RemovalAction::Truncate(_, handling) => (after.end, handling),
+            RemovalAction::Restart(_, handling) => (before.start, handling),
             RemovalAction::AdvanceStart(to) if to > before.start => {
                 return tracing::info!(%topic, partition, from = %before.start, %to, why, "moved the start of the log");
             }
@@ -211,7 +213,11 @@ impl Driver {
                 return;
             }
         };
-        let (from, to, set_aside) = (before.end, after.end, fate == RemovedDataHandling::SetAside);
+        let (from, to, set_aside) = (
+            before.end,
+            after.end,
+            handling == RemovedDataHandling::SetAside,
+        );
         let removed = from.since(first).unwrap_or(0);
         let counters = &self.counters.truncations;
         let counter = match removal {
@@ -240,7 +246,7 @@ impl Driver {
 
     fn note_conflict_with_leader(&mut self, from: Offset) {
         self.damage.is_stale = true;
-        if self.damage.trouble.conflict.replace(from).is_none()
+        if self.damage.state.conflict.replace(from).is_none()
             && let Some(replica) = self.replica.upgrade()
         {
             let (topic, partition) = (replica.topic(), replica.key().partition.get());
@@ -256,29 +262,23 @@ impl Driver {
     ///
     /// Ordinary retention may not delete those records, because it deletes only whole segments. `start` may come from a previous leader
     /// whose segments had different boundaries.
-    pub(super) fn delete_expired_and_check_records_below(
-        &mut self,
-        now: MonoMillis,
-        start: Offset,
-    ) -> bool {
+    pub(super) fn expiry_leaves_records_below(&mut self, now: MonoMillis, start: Offset) -> bool {
         match &self.log {
             Log::Open(log) if start > log.log_start() && self.isr_requires_matching_log_start() => {
                 !log.has_expired_below(start)
-                    || self
-                        .remove_records_or_go_offline(now, &Removal::Expired(start))
-                        .is_err()
+                    || self.remove_records(now, &Removal::Expired(start)).is_err()
             }
             _ => false,
         }
     }
 
     /// Applies retention to a closed log that this broker leads. Returns when retention is next due, or `None` if that is not known yet.
-    pub(super) fn run_closed_log_retention_if_leader(
+    pub(super) fn expire_closed_log(
         &mut self,
         now: MonoMillis,
         replica: Arc<Replica>,
     ) -> Option<WallMillis> {
-        if !matches!(self.part, Some(AssignedRole::Lead(_))) {
+        if !matches!(self.pending_role, Some(AssignedRole::Lead(_))) {
             return Some(WallMillis::MAX);
         }
         let (key, config) = (log_key(replica.key()), &self.config.log);
@@ -308,18 +308,19 @@ impl Driver {
     }
 }
 
-/// Deletes a whole log or renames it as a stray log, as `decide_delete_or_rename` says. If the log is open, the caller passes it in `log`.
+/// Deletes a whole log or renames it as a stray log, as `decide_handling` says. If the log is open, the caller passes it in `log`.
 ///
 /// The files of a deleted log are removed after `delay`. `guard` is held until `dir` has handled the request, so its drop signals
 /// completion. The log of a purged topic is an exception: it is deleted once it is closed, and `guard` is dropped without waiting.
 pub(crate) fn evict_log(
-    (dir, key): (&LogDir, LogKey),
+    dir: &LogDir,
+    key: LogKey,
     log: Option<PartitionLog>,
     eviction: WholeLogRemoval,
     delay: Duration,
     guard: impl Send + 'static,
 ) {
-    let Some((fate, why)) = eviction.decide_delete_or_rename() else {
+    let Some((handling, why)) = eviction.decide_handling() else {
         return;
     };
     // `report` logs the removal, for which it needs the partition's `LogState`. Let the I/O thread look that state up, because the lookup
@@ -329,7 +330,7 @@ pub(crate) fn evict_log(
     let report = move |state: LogState| {
         let (start, end) = open.unwrap_or((state.log_start, state.log_end));
         let (topic, dir) = (state.topic, path.display());
-        match fate {
+        match handling {
             RemovedDataHandling::Deleted => {
                 tracing::info!(%topic, partition, %dir, %start, %end, why, "deleting a log");
             }
@@ -345,7 +346,7 @@ pub(crate) fn evict_log(
         }
         drop(guard);
     });
-    match fate {
+    match handling {
         RemovedDataHandling::Deleted if eviction == WholeLogRemoval::Purged => dir.purge(key),
         RemovedDataHandling::Deleted => dir.delete(key, log, delay, done),
         RemovedDataHandling::SetAside => dir.set_aside(key, log, done),

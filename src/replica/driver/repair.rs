@@ -23,7 +23,7 @@ use super::{Driver, Log};
 /// its log for the repair anyway.
 const DAMAGED_LEADER_HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before retrying a failed rewrite of a damaged segment, for example on a full disk.
-const SEGMENT_REWRITE_RETRY_DELAY: Duration = Duration::from_secs(10);
+const SALVAGE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// If a follower's log starts after the leader's log, the follower waits this long for the leader to advance its log start too. After
 /// this time, the follower copies the missing records.
@@ -46,8 +46,8 @@ pub(crate) enum RepairRequest {
 /// The driver's state for tracking and repairing damage.
 #[derive(Debug, Default)]
 pub(super) struct DamageTracker {
-    pub(super) trouble: DamageState,
-    /// Whether the published copy of `trouble` may be out of date, because `trouble` or the log may have changed since.
+    pub(super) state: DamageState,
+    /// Whether the published copy of `state` may be out of date, because `state` or the log may have changed since.
     pub(super) is_stale: bool,
     suspect_since: Option<MonoMillis>,
     /// When this follower first found that its log starts after its leader's.
@@ -71,14 +71,14 @@ impl DamageTracker {
 }
 
 impl Driver {
-    /// Starts any repair that is due, and publishes the replica's damage state. Runs after each group of events.
-    pub(super) fn start_due_repair_and_publish_damage(&mut self, now: MonoMillis) {
-        if !self.damage.is_stale && !self.damage.trouble.has_damage() {
+    /// Starts any repair that is due, and publishes the replica's damage state. Runs after each turn.
+    pub(super) fn handle_damage(&mut self, now: MonoMillis) {
+        if !self.damage.is_stale && !self.damage.state.has_damage() {
             return;
         }
         self.refresh_damage_state();
-        if self.damage.trouble.is_suspect {
-            self.rewrite_damaged_segments_if_due(now);
+        if self.damage.state.is_suspect {
+            self.salvage_if_due(now);
         } else if let Some(hole) = self.lost_range_at_log_end()
             && let Some(follower) = self.core.follower()
         {
@@ -86,14 +86,14 @@ impl Driver {
             // This way, the replication throttles apply and no file is rewritten.
             let (leader_epoch, former_end) = (follower.metadata().leader_epoch, hole.end);
             if !matches!(
-                self.remove_records_or_go_offline(now, &Removal::DamagedEnd(hole)),
+                self.remove_records(now, &Removal::DamagedEnd(hole)),
                 Err(RemovalError::Declined)
             ) {
-                let trouble = &mut self.damage.trouble;
-                trouble.former_end = former_end;
-                trouble.refetch = Some(TailRefetchState {
+                let damage_state = &mut self.damage.state;
+                damage_state.former_end = former_end;
+                damage_state.refetch = Some(TailRefetchState {
                     leader_epoch,
-                    was_aligned: trouble.aligned == Some(leader_epoch),
+                    was_aligned: damage_state.aligned == Some(leader_epoch),
                 });
             }
             self.refresh_damage_state();
@@ -102,7 +102,7 @@ impl Driver {
     }
 
     fn refresh_damage_state(&mut self) {
-        let trouble = &mut self.damage.trouble;
+        let damage_state = &mut self.damage.state;
         match &self.log {
             Log::Open(log) => {
                 let view = log.view();
@@ -111,7 +111,7 @@ impl Driver {
                     self.damage.recopy_below = Offset::ZERO;
                 }
                 let is_known = |hole: &Range<Offset>| {
-                    trouble
+                    damage_state
                         .holes
                         .iter()
                         .any(|old| old.start <= hole.start && hole.end <= old.end)
@@ -124,19 +124,22 @@ impl Driver {
                         .collect(),
                 );
                 self.counters.repairs.damaged_ranges.add(new.len() as u64);
-                (trouble.is_known, trouble.is_suspect, trouble.holes) =
-                    (true, view.is_suspect(), holes);
+                (
+                    damage_state.is_known,
+                    damage_state.is_suspect,
+                    damage_state.holes,
+                ) = (true, view.is_suspect(), holes);
             }
-            Log::Unwritten(_) | Log::Making => trouble.is_known = true,
-            Log::Doomed(_) | Log::Gone => *trouble = DamageState::default(),
+            Log::Unwritten(_) | Log::Creating => damage_state.is_known = true,
+            Log::Doomed(_) | Log::Gone => *damage_state = DamageState::default(),
             _ => {}
         }
         let followed = self.core.follower().map(|it| it.metadata().leader_epoch);
-        trouble.refetch = trouble
+        damage_state.refetch = damage_state
             .refetch
             .filter(|it| Some(it.leader_epoch) == followed);
         if followed.is_none() {
-            trouble.conflict = None;
+            damage_state.conflict = None;
         }
     }
 
@@ -145,17 +148,18 @@ impl Driver {
         let Some(replica) = self.replica.upgrade() else {
             return;
         };
-        let trouble = &self.damage.trouble;
-        let old = std::mem::replace(&mut *replica.lock_damage_state(), trouble.clone());
-        if old != *trouble && (old.has_damage() || trouble.has_damage()) {
+        let damage_state = &self.damage.state;
+        let old = std::mem::replace(&mut *replica.lock_damage_state(), damage_state.clone());
+        if old != *damage_state && (old.has_damage() || damage_state.has_damage()) {
             self.directories
                 .damaged
-                .set_damaged(replica.key(), trouble.has_damage());
+                .set_damaged(replica.key(), damage_state.has_damage());
         }
-        let is_news = (old.is_known, old.has_damage()) != (trouble.is_known, trouble.has_damage());
+        let is_news =
+            (old.is_known, old.has_damage()) != (damage_state.is_known, damage_state.has_damage());
         if is_news
             && (old.has_damage()
-                || trouble.has_damage()
+                || damage_state.has_damage()
                 || replica.assigned_directory() == DIRECTORY_DAMAGED)
         {
             self.directories.queue_directory_report(replica.key());
@@ -167,12 +171,13 @@ impl Driver {
         let Log::Open(log) = &self.log else {
             return None;
         };
-        let holes = &self.damage.trouble.holes;
+        let holes = &self.damage.state.holes;
         holes.last().filter(|hole| hole.end == log.log_end())?;
         merge_adjacent_ranges(holes.clone()).pop()
     }
 
-    fn rewrite_damaged_segments_if_due(&mut self, now: MonoMillis) {
+    /// Starts salvaging the damaged segments, once the log may be closed.
+    fn salvage_if_due(&mut self, now: MonoMillis) {
         let since = *self.damage.suspect_since.get_or_insert(now);
         // The repair closes the log, so a leader first waits for the controller to elect another leader. Further waiting is pointless once
         // the metadata mark this replica as damaged: if the controller could elect another leader, it would have done so in that same
@@ -194,7 +199,7 @@ impl Driver {
     pub(super) fn lower_log_start_if_due(&mut self, now: MonoMillis, start: Offset) {
         // This function must be called repeatedly until the timeout has passed, even if the partition is idle. So clear `aligned`:
         // while a log is not confirmed to match the leader's log, the fetcher keeps delivering responses for it.
-        (self.damage.trouble.aligned, self.damage.is_stale) = (None, true);
+        (self.damage.state.aligned, self.damage.is_stale) = (None, true);
         let end = self.log_bounds().start;
         self.damage.recopy_below = self.damage.recopy_below.max(end);
         if now.since(*self.damage.starts_after_leader_since.get_or_insert(now))
@@ -208,16 +213,16 @@ impl Driver {
         }
     }
 
-    pub(super) fn handle_repair_request(&mut self, now: MonoMillis, order: RepairRequest) {
-        let trouble = &self.damage.trouble;
+    pub(super) fn handle_repair_request(&mut self, now: MonoMillis, request: RepairRequest) {
+        let damage_state = &self.damage.state;
         let aligned = match self.core.role_state() {
             RoleState::Leads(state) => Some(state.leader_epoch),
-            RoleState::Follows { following, .. } => trouble
+            RoleState::Follows { following, .. } => damage_state
                 .aligned
                 .filter(|epoch| *epoch == following.leader_epoch),
             RoleState::Refuses(_) => None,
         };
-        let has_begun = match &order {
+        let has_begun = match &request {
             RepairRequest::Patch { need, .. } if Some(need.leader_epoch) != aligned => false,
             RepairRequest::Patch {
                 need,
@@ -237,24 +242,24 @@ impl Driver {
             } => {
                 let (hole, start) = (need.offsets.clone(), *log_start);
                 let is_done = self
-                    .remove_records_or_go_offline(now, &Removal::LenderDeleted { hole, start })
+                    .remove_records(now, &Removal::DonorDeleted { hole, start })
                     .is_ok();
-                return self.finish_repair_request(order, is_done);
+                return self.finish_repair_request(request, is_done);
             }
             RepairRequest::Patch { .. } => false,
             RepairRequest::Skip { holes, .. } => {
                 let removal = Removal::GivenUp {
                     confirmed: holes.as_slice().into(),
-                    holes: (!trouble.is_suspect)
-                        .then(|| merge_adjacent_ranges(trouble.holes.clone()).into()),
+                    holes: (!damage_state.is_suspect)
+                        .then(|| merge_adjacent_ranges(damage_state.holes.clone()).into()),
                 };
-                self.remove_records_or_go_offline(now, &removal).is_ok()
+                self.remove_records(now, &removal).is_ok()
             }
         };
         if has_begun {
-            self.damage.running = Some(order);
+            self.damage.running = Some(request);
         } else {
-            self.finish_repair_request(order, false);
+            self.finish_repair_request(request, false);
         }
     }
 
@@ -277,9 +282,9 @@ impl Driver {
         self.refresh_damage_state();
         self.publish_damage_state();
         match self.damage.running.take() {
-            Some(order) => self.finish_repair_request(order, is_done),
+            Some(request) => self.finish_repair_request(request, is_done),
             None if !is_done => {
-                self.damage.no_salvage_before = now.saturating_add(SEGMENT_REWRITE_RETRY_DELAY);
+                self.damage.no_salvage_before = now.saturating_add(SALVAGE_RETRY_DELAY);
                 if let Some(replica) = self.replica.upgrade() {
                     tracing::warn!(topic = %replica.topic(), partition = %replica.key().partition, "a \
                         damaged segment cannot be salvaged now; the disk needs room for a copy of \
@@ -291,9 +296,9 @@ impl Driver {
     }
 
     /// Updates the repair counters, and sends the result to the requester.
-    fn finish_repair_request(&self, order: RepairRequest, is_done: bool) {
+    fn finish_repair_request(&self, request: RepairRequest, is_done: bool) {
         let counters = &self.counters.repairs;
-        match order {
+        match request {
             RepairRequest::Patch { lent, done, .. } => {
                 if let (true, Lent::Records { records, .. }) = (is_done, lent) {
                     counters.repaired_bytes.add(records.len() as u64);

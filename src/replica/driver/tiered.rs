@@ -14,17 +14,21 @@ use crate::core::judge::Removal;
 use crate::tiered::TieredStorageMessage;
 
 impl Driver {
-    pub(super) fn handle_tier_message(&mut self, now: MonoMillis, told: TieredStorageMessage) {
-        match told {
-            TieredStorageMessage::Policy(tier) => {
-                self.run_state_machine(now, effect::Event::Tier(tier));
+    pub(super) fn handle_tiered_storage_message(
+        &mut self,
+        now: MonoMillis,
+        message: TieredStorageMessage,
+    ) {
+        match message {
+            TieredStorageMessage::Policy(restrictions) => {
+                self.run_state_machine(now, effect::Event::RemoteLog(restrictions));
             }
             TieredStorageMessage::Producers(earlier) => {
                 self.earlier_producers = Some(Box::new(earlier));
             }
             // A failure can be ignored, because tiered storage repeats the request periodically.
             TieredStorageMessage::Remove(removal) => {
-                drop(self.remove_records_or_go_offline(now, &removal));
+                drop(self.remove_records(now, &removal));
             }
         }
     }
@@ -33,7 +37,8 @@ impl Driver {
     /// log ends too early or has diverged, it is emptied and restarts at the remote log's end. Returns false if the replica cannot lead
     /// yet.
     pub(super) fn ensure_log_continues_remote_log(&mut self, now: MonoMillis) -> bool {
-        let (Some(floor), Some(AssignedRole::Lead(_))) = (self.core.remote_log_end(), &self.part)
+        let (Some(floor), Some(AssignedRole::Lead(_))) =
+            (self.core.remote_log_end(), &self.pending_role)
         else {
             return true;
         };
@@ -49,22 +54,22 @@ impl Driver {
             at_end: epoch_before(view.log_end()),
         };
         !matches!(
-            self.remove_records_or_go_offline(now, &removal),
+            self.remove_records(now, &removal),
             Err(RemovalError::Failed(_))
         )
     }
 
     /// Whether the replica is to become the leader, but is still waiting for [`Self::ensure_log_continues_remote_log`] to succeed.
-    pub(super) fn leadership_awaits_remote_log_check(&self) -> bool {
-        self.part.is_some() && matches!(self.log, Log::Open(_) | Log::Unwritten(_))
+    pub(super) fn awaits_remote_log_check(&self) -> bool {
+        self.pending_role.is_some() && matches!(self.log, Log::Open(_) | Log::Unwritten(_))
     }
 
-    /// Runs after each group of events, and does two things:
+    /// Runs after each turn, and does two things:
     ///
     /// - Gives the local log `earlier_producers`, the producer state of records in the object store. This waits until the local log
     ///   starts after those records.
     /// - Retries a role change that is waiting for `ensure_log_continues_remote_log`.
-    pub(super) fn apply_remote_producers_and_pending_role(&mut self, now: MonoMillis) {
+    pub(super) fn resume_tiered_work(&mut self, now: MonoMillis) {
         if let Log::Open(log) = &mut self.log
             && let Some(earlier) = self
                 .earlier_producers
@@ -72,7 +77,7 @@ impl Driver {
         {
             log.inherit_producers(*earlier);
         }
-        if self.leadership_awaits_remote_log_check() {
+        if self.awaits_remote_log_check() {
             self.apply_pending_role(now);
         }
     }

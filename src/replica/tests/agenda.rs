@@ -11,7 +11,7 @@ const LAG_MAX_MS: u64 = 600_000;
 
 impl TestBroker {
     /// Runs the periodic work `chore` on the replicas for which it is due, and returns the number of those replicas.
-    fn run_periodic_task(&self, chore: Chore) -> usize {
+    fn run_periodic_work(&self, chore: Chore) -> usize {
         let due = self.replicas.take_due(chore);
         for replica in &due {
             replica.attend(chore);
@@ -24,7 +24,7 @@ impl TestBroker {
     fn run_periodic_tasks_until_idle(&self) {
         for chore in Chore::ALL {
             assert!(
-                (0..4).any(|_| self.run_periodic_task(chore) == 0),
+                (0..4).any(|_| self.run_periodic_work(chore) == 0),
                 "{chore:?}"
             );
         }
@@ -53,7 +53,8 @@ impl TestBroker {
         world.apply_metadata_with_replicas(
             replica_key(),
             Some(LOCAL_BROKER),
-            (&[LOCAL_BROKER, FOLLOWER], isr),
+            &[LOCAL_BROKER, FOLLOWER],
+            isr,
         );
         world
     }
@@ -78,8 +79,9 @@ impl TestBroker {
         }
     }
 
-    fn run_isr_check_and_detect_shrink(&self) -> bool {
-        self.run_periodic_task(Chore::CheckIsr);
+    /// Runs an ISR check, and returns whether it proposes a smaller ISR.
+    fn isr_check_shrinks(&self) -> bool {
+        self.run_periodic_work(Chore::CheckIsr);
         let proposal = self.proposals.lock().try_recv();
         proposal.is_ok_and(|proposal| proposal.isr == [(LOCAL_BROKER, None)])
     }
@@ -107,7 +109,7 @@ fn an_idle_partition_runs_no_periodic_tasks_and_notifies_no_watchers() {
     world.catch_up_follower();
     world.advance_monotonic_clock(9 * LAG_MAX_MS);
     assert_eq!(
-        Chore::ALL.map(|chore| world.run_periodic_task(chore)),
+        Chore::ALL.map(|chore| world.run_periodic_work(chore)),
         [0; 3]
     );
     assert_eq!(*seen.0.lock(), []);
@@ -158,12 +160,12 @@ fn lag_on_an_idle_partition_counts_from_the_last_fetch_of_any_partition() {
     world.replicas.heard_from(FOLLOWER);
     world.advance_monotonic_clock(LAG_MAX_MS / 2);
     world.append_batch(&batch(1, 10));
-    assert!(!world.run_isr_check_and_detect_shrink());
+    assert!(!world.isr_check_shrinks());
     // A follower that is behind in this partition does not stay in sync by fetching other partitions.
     world.advance_monotonic_clock(LAG_MAX_MS / 2 + 1);
     world.replicas.heard_from(FOLLOWER);
     world.append_batch(&batch(1, 10));
-    assert!(world.run_isr_check_and_detect_shrink());
+    assert!(world.isr_check_shrinks());
 }
 
 #[test]
@@ -171,17 +173,17 @@ fn a_follower_that_stopped_fetching_leaves_the_isr_once_it_lacks_a_record() {
     let world = TestBroker::with_follower(&[LOCAL_BROKER, FOLLOWER], &[]);
     world.catch_up_follower();
     world.advance_monotonic_clock(LAG_MAX_MS + 1);
-    assert!(!world.run_isr_check_and_detect_shrink());
+    assert!(!world.isr_check_shrinks());
     world.append_batch(&batch(1, 10));
-    assert!(world.run_isr_check_and_detect_shrink());
+    assert!(world.isr_check_shrinks());
 }
 
 #[test]
 fn a_follower_that_never_fetches_leaves_the_isr_of_an_idle_partition() {
     let world = TestBroker::with_follower(&[LOCAL_BROKER, FOLLOWER], &[]);
-    assert!(!world.run_isr_check_and_detect_shrink());
+    assert!(!world.isr_check_shrinks());
     world.advance_monotonic_clock(LAG_MAX_MS + 1);
-    assert!(world.run_isr_check_and_detect_shrink());
+    assert!(world.isr_check_shrinks());
 }
 
 #[test]
@@ -215,11 +217,11 @@ fn retention_follows_the_wall_clock_across_backward_and_forward_jumps() {
         world.run_periodic_tasks_until_idle();
         for ahead in [-9 * HOUR_MS, HOUR_MS] {
             world.set_wall_clock_shift(ahead);
-            assert_eq!(world.run_periodic_task(Chore::Retain), 0);
+            assert_eq!(world.run_periodic_work(Chore::Retain), 0);
         }
         world.set_wall_clock_shift(3 * HOUR_MS);
         assert_eq!(
-            (world.run_periodic_task(Chore::Retain), world.log_start()),
+            (world.run_periodic_work(Chore::Retain), world.log_start()),
             (1, 1)
         );
         world.run_periodic_tasks_until_idle();
@@ -242,7 +244,7 @@ fn a_shortened_retention_applies_to_an_idle_log() {
             .configure(replica_key(), &world.topic_config());
         world.set_wall_clock_shift(-HOUR_MS);
         assert_eq!(
-            (world.run_periodic_task(Chore::Retain), world.log_start()),
+            (world.run_periodic_work(Chore::Retain), world.log_start()),
             (1, 1)
         );
     }
@@ -254,12 +256,12 @@ fn retention_blocked_by_the_high_watermark_is_retried() {
         TestBroker::with_follower(&[LOCAL_BROKER, FOLLOWER], &[("log.retention.bytes", "0")]);
     world.append_batch(&batch(1, 10));
     assert_eq!(
-        (world.run_periodic_task(Chore::Retain), world.log_start()),
+        (world.run_periodic_work(Chore::Retain), world.log_start()),
         (1, 0)
     );
     world.catch_up_follower();
     assert_eq!(
-        (world.run_periodic_task(Chore::Retain), world.log_start()),
+        (world.run_periodic_work(Chore::Retain), world.log_start()),
         (1, 1)
     );
 }
@@ -273,7 +275,7 @@ fn an_idle_compacted_log_rolls_when_its_segment_is_overdue() {
     world.append_batch(&keyed_batch(BatchBuilder::new()));
     world.run_periodic_tasks_until_idle();
     world.set_wall_clock_shift(2 * HOUR_MS);
-    assert_eq!(world.run_periodic_task(Chore::Retain), 1);
+    assert_eq!(world.run_periodic_work(Chore::Retain), 1);
     assert!(world.dir.compacted()[0].has_sealed_segments());
     world.run_periodic_tasks_until_idle();
 }
@@ -289,7 +291,7 @@ fn a_producer_of_an_idle_partition_expires() {
     world.run_periodic_tasks_until_idle();
     let producers_at = |ahead| {
         world.set_wall_clock_shift(ahead);
-        let visited = world.run_periodic_task(Chore::ExpireProducers);
+        let visited = world.run_periodic_work(Chore::ExpireProducers);
         let (to, mut producers) = tokio::sync::oneshot::channel();
         world.replica().post_event(Event::Producers(to));
         (visited, producers.try_recv().unwrap().len())
@@ -309,7 +311,7 @@ fn no_periodic_task_is_due_for_a_deleted_replica() {
     world.replicas.delete(&[replica_key()], Refusal::Gone);
     world.set_wall_clock_shift(9000 * HOUR_MS);
     assert_eq!(
-        Chore::ALL.map(|chore| world.run_periodic_task(chore)),
+        Chore::ALL.map(|chore| world.run_periodic_work(chore)),
         [0; 3]
     );
 }
@@ -348,7 +350,7 @@ fn a_leader_adopts_a_followers_log_start_only_if_the_records_below_have_expired(
         world.run_io();
         world.advance_monotonic_clock(2 * LAG_MAX_MS);
         assert_eq!(
-            (world.log_start(), world.run_isr_check_and_detect_shrink()),
+            (world.log_start(), world.isr_check_shrinks()),
             (start, start == 0),
             "{limit:?}"
         );

@@ -77,7 +77,7 @@ impl TestBroker {
     }
 
     /// Makes this broker a follower, corrupts the batch at `offset`, and lets a scrub detect that. Returns the batch's original bytes.
-    fn become_follower_and_corrupt_batch(&self, offset: u32) -> bytes::Bytes {
+    fn damage_as_follower(&self, offset: u32) -> bytes::Bytes {
         let need = Need {
             leader_epoch: LeaderEpoch::ZERO,
             offsets: offset.into()..(offset + 1).into(),
@@ -123,7 +123,7 @@ fn empty_fetch_response() -> Answer {
 #[test]
 fn r8_a_follower_is_repaired_only_after_its_leader_finds_no_divergence() {
     let world = TestBroker::with_three_records();
-    let records = world.become_follower_and_corrupt_batch(1);
+    let records = world.damage_as_follower(1);
     let need = Need {
         leader_epoch: 1.into(),
         offsets: 1.into()..2.into(),
@@ -154,7 +154,7 @@ fn r8_a_follower_is_repaired_only_after_its_leader_finds_no_divergence() {
 #[test]
 fn a_damaged_log_end_is_truncated_only_once_the_replica_cannot_be_elected() {
     let world = TestBroker::with_three_records();
-    let records = world.become_follower_and_corrupt_batch(2);
+    let records = world.damage_as_follower(2);
     world.apply_fetch_response(empty_fetch_response());
     assert_eq!(world.replica_log_status().log_end, 3.into());
     world.become_follower(2, |partition| partition.directories[0] = DIRECTORY_DAMAGED);

@@ -12,7 +12,7 @@ struct TwoDiskBroker {
     disks: [SimDisk; 2],
     dirs: Vec<Arc<LogDir>>,
     replicas: Replicas,
-    line: mpsc::Receiver<Arc<Replica>>,
+    work_queue: mpsc::Receiver<Arc<Replica>>,
 }
 
 const OTHER_BROKER: BrokerId = BrokerId::from_wire(2).unwrap();
@@ -48,14 +48,14 @@ impl TwoDiskBroker {
         };
         let dirs: Vec<_> = disks.iter().map(start).collect();
         let config = NodeConfig::load(&Sources::default()).unwrap();
-        let (outbound, line) = outbound_with_work_queue();
+        let (outbound, work_queue) = outbound_with_work_queue();
         let settings = (config.storage, config.replica.lag_max);
         let replicas = Replicas::new(LOCAL_BROKER, map, dirs.clone(), settings, outbound);
         Self {
             disks,
             dirs,
             replicas,
-            line,
+            work_queue,
         }
     }
 
@@ -99,7 +99,7 @@ impl TwoDiskBroker {
     fn run_io(&self) {
         loop {
             self.dirs.iter().for_each(|dir| dir.run_pending());
-            let Ok(replica) = self.line.try_recv() else {
+            let Ok(replica) = self.work_queue.try_recv() else {
                 return;
             };
             replica.work_for(1);

@@ -96,7 +96,7 @@ impl TwoDiskBroker {
 
     /// Plays the controller's part in a move: if the broker has a new directory to report for the replica, puts that directory into the
     /// metadata. Returns whether all moves have finished.
-    fn apply_reported_dir_and_check_moves_done(&self) -> bool {
+    fn advance_moves(&self) -> bool {
         if self.replicas.in_doubt().take().contains(&replica_key()) {
             self.become_leader_in_directory(self.replicas.lies_in(replica_key()).unwrap());
         }
@@ -200,7 +200,7 @@ fn writes_succeed_while_a_replica_moves_between_directories() {
             for told in told {
                 let mut at = None;
                 wait_until("an answer", || {
-                    pair.apply_reported_dir_and_check_moves_done();
+                    pair.advance_moves();
                     at = told.try_recv().ok();
                     at.is_some()
                 });
@@ -208,9 +208,7 @@ fn writes_succeed_while_a_replica_moves_between_directories() {
                 count += 1;
             }
         }
-        wait_until("the end of the move", || {
-            pair.apply_reported_dir_and_check_moves_done()
-        });
+        wait_until("the end of the move", || pair.advance_moves());
         assert!(pair.has_log(to) && !pair.has_log(1 - to));
     }
     wait_until(
@@ -251,9 +249,7 @@ fn a_move_resumes_after_a_restart_and_can_be_cancelled() {
     let pair = TwoDiskBroker::start_on_disks(pair.stop());
     let replica = pair.become_leader_in_directory(pair.dir_id(0));
     pair.replicas.resume_directory_moves();
-    wait_until("the end of the move", || {
-        pair.apply_reported_dir_and_check_moves_done()
-    });
+    wait_until("the end of the move", || pair.advance_moves());
     wait_until("the log", || {
         matches!(**replica.view(), View::Led(_)) && pair.has_log(1)
     });
@@ -288,9 +284,7 @@ fn a_move_applies_to_a_replica_that_is_empty_or_not_yet_created() {
     let replica = pair.become_leader_in_directory(DIRECTORY_UNASSIGNED);
     assert_eq!(replica.directory(), Some(pair.dir_id(1)));
     move_to(pair.dir_id(0)).unwrap();
-    wait_until("another home", || {
-        pair.apply_reported_dir_and_check_moves_done()
-    });
+    wait_until("another home", || pair.advance_moves());
     produce(&replica, 10).recv().unwrap().unwrap();
     assert!(pair.has_log(0) && !pair.has_log(1));
     drop(replica);
@@ -329,7 +323,7 @@ fn a_move_to_a_disk_with_too_little_space_is_abandoned_before_the_disk_fills() {
         .move_to_directory(replica_key(), pair.dir_id(1))
         .unwrap();
     wait_until("no move and no copy", || {
-        pair.apply_reported_dir_and_check_moves_done() && pair.dirs[1].futures().unwrap().is_empty()
+        pair.advance_moves() && pair.dirs[1].futures().unwrap().is_empty()
     });
     assert!(pair.has_log(0) && !pair.has_log(1) && !pair.dirs[1].is_disk_full());
     produce(&replica, 10).recv().unwrap().unwrap();
@@ -354,9 +348,7 @@ fn a_directory_that_fails_during_the_copy_does_not_get_the_log() {
     });
     pair.dirs[1].give_up(LONG_TIMEOUT);
     moves.set_rate(None);
-    wait_until("the end of the move", || {
-        pair.apply_reported_dir_and_check_moves_done()
-    });
+    wait_until("the end of the move", || pair.advance_moves());
     assert!(pair.has_log(0) && !pair.has_log(1));
     produce(&replica, 10).recv().unwrap().unwrap();
     moves.stop();

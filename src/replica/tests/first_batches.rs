@@ -75,7 +75,8 @@ fn a_batch_that_finds_too_few_replicas_twice_is_not_overtaken() {
     world.apply_metadata_with_replicas(
         replica_key(),
         Some(LOCAL_BROKER),
-        (&replicas, &[LOCAL_BROKER]),
+        &replicas,
+        &[LOCAL_BROKER],
     );
     world.clock.advance_monotonic(CALM_AFTER);
     for _ in 0..2 {

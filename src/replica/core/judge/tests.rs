@@ -11,7 +11,7 @@ const REFUSED_AS_UNFOUNDED: Result<RemovalAction, RemovalRefusal> = Err(RemovalR
 
 fn leader_facts(writers: AllowedWriters, is_tiered: bool) -> ReplicaFacts {
     ReplicaFacts {
-        standing: RoleState::Leads(EpochState {
+        role_state: RoleState::Leads(EpochState {
             leader_epoch: 5.into(),
             epoch_start: 30.into(),
             high_watermark: 20.into(),
@@ -43,7 +43,7 @@ fn follower_facts(unclean_epoch: Option<LeaderEpoch>) -> ReplicaFacts {
     };
     let high_watermark = 20.into();
     ReplicaFacts {
-        standing: RoleState::Follows {
+        role_state: RoleState::Follows {
             following,
             high_watermark,
         },
@@ -66,10 +66,10 @@ fn s1_r1_r5_r11_removals_are_refused_if_the_log_breaks_an_invariant() {
         ("R5", with(|it| it.last_epoch = Some(6.into()))),
     ] {
         for removal in [Removal::Retention, Removal::Diverged(25.into())] {
-            let Err(RemovalRefusal::Broken(breach)) = facts.decide_removal(&removal) else {
+            let Err(RemovalRefusal::Broken(violation)) = facts.decide_removal(&removal) else {
                 panic!("{label} went unnoticed")
             };
-            assert!(breach.to_string().starts_with(label), "{breach}");
+            assert!(violation.to_string().starts_with(label), "{violation}");
         }
     }
 }
@@ -248,7 +248,7 @@ fn a_repair_removes_no_records_past_the_lost_offset_range() {
         Offset::from(12)..14.into(),
     );
     let deleted = |start: u32| {
-        facts.decide_removal(&Removal::LenderDeleted {
+        facts.decide_removal(&Removal::DonorDeleted {
             hole: hole.clone(),
             start: start.into(),
         })

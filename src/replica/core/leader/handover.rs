@@ -30,7 +30,7 @@ const COMMIT_WAIT_MAX: Duration = Duration::from_millis(1500);
 /// The controller's request for a handover.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Handover {
-    asked_at: MonoMillis,
+    requested_at: MonoMillis,
     /// The end of the writes that the leader should answer first.
     end: Offset,
 }
@@ -39,7 +39,7 @@ impl Handover {
     /// A new leader consents at once. It owes no answers, and it may have consented already while its log was not ready.
     pub(super) fn of_new_leader(now: MonoMillis) -> Self {
         Self {
-            asked_at: now,
+            requested_at: now,
             end: Offset::ZERO,
         }
     }
@@ -47,18 +47,18 @@ impl Handover {
 
 impl Leader {
     /// Notes whether the controller asks for a handover. A repeated request does not extend the time for draining.
-    pub(super) fn set_handover(&mut self, now: MonoMillis, is_asked: bool) {
+    pub(super) fn set_handover(&mut self, now: MonoMillis, is_requested: bool) {
         let new = Handover {
-            asked_at: now,
+            requested_at: now,
             end: self.bounds.end,
         };
-        self.handover = is_asked.then(|| self.handover.unwrap_or(new));
+        self.handover = is_requested.then(|| self.handover.unwrap_or(new));
     }
 
     /// Whether writes that a retry would repeat must wait without being appended.
     pub(crate) fn is_draining(&self, now: MonoMillis) -> bool {
         self.handover
-            .is_some_and(|it| now.since(it.asked_at) < DRAIN_MAX)
+            .is_some_and(|it| now.since(it.requested_at) < DRAIN_MAX)
     }
 
     fn isr_followers(&self) -> impl Iterator<Item = BrokerId> {
@@ -97,7 +97,7 @@ impl Leader {
             self.acknowledgeable(settings).end
         };
         let awaits_answers =
-            answered_end < handover.end && now.since(handover.asked_at) < COMMIT_WAIT_MAX;
+            answered_end < handover.end && now.since(handover.requested_at) < COMMIT_WAIT_MAX;
         if self.isr.has_pending_proposal() || awaits_answers {
             return;
         }

@@ -106,7 +106,7 @@ impl SimulatedReplica {
         let deadline = MonoMillis::from_millis(self.now + wait);
         self.handle(Event::Produce {
             ticket,
-            author: WriteOrigin::Client,
+            origin: WriteOrigin::Client,
             acks,
             deadline,
         });
@@ -195,7 +195,7 @@ impl SimulatedReplica {
     /// Applies a removal to the simulated log. `decide_removal` must allow every removal that the state machine itself requests.
     fn apply_removal(&mut self, removal: &Removal) {
         let facts = ReplicaFacts {
-            standing: self.partition.role_state(),
+            role_state: self.partition.role_state(),
             next_epoch: None,
             policy: self.partition.policy(),
             floor: None,
@@ -293,14 +293,15 @@ impl SimulatedReplica {
 
     /// Simulates a follower's fetch at the offset `at`. `is_eligible` tells whether the follower's broker may join the ISR.
     fn fetch(&mut self, follower: i32, at: Offset, is_eligible: bool) {
-        self.fetch_with_log_start(follower, (Offset::ZERO, at), is_eligible);
+        self.fetch_with_log_start(follower, Offset::ZERO, at, is_eligible);
     }
 
     /// Simulates a fetch by a follower whose log starts at `start` and ends at `at`.
     fn fetch_with_log_start(
         &mut self,
         follower: i32,
-        (start, at): (Offset, Offset),
+        start: Offset,
+        at: Offset,
         is_eligible: bool,
     ) {
         let leader_epoch = self
@@ -1081,7 +1082,7 @@ fn delete_records_waits_for_every_isr_member() {
         deadline,
     });
     assert_eq!(world.answers[&ticket], None);
-    world.fetch_with_log_start(2, (offset(10), offset(10)), true);
+    world.fetch_with_log_start(2, offset(10), offset(10), true);
     let log_start = offset(10);
     assert_eq!(
         world.answers[&ticket],
@@ -1103,7 +1104,7 @@ fn a_follower_joins_the_isr_only_after_adopting_the_leaders_log_start() {
     });
     world.fetch(2, offset(10), true);
     assert_eq!(world.proposals, []);
-    world.fetch_with_log_start(2, (offset(4), offset(10)), true);
+    world.fetch_with_log_start(2, offset(4), offset(10), true);
     assert_eq!(world.proposals.len(), 1);
 }
 
@@ -1135,7 +1136,7 @@ fn x1_t4_client_writes_are_refused_in_a_mirrored_log_or_a_blocked_epoch() {
         RequestOutcome::Refused(Refusal::Mirrored),
         RequestOutcome::Refused(Refusal::NotLeader),
     );
-    for (writers, held, author, expected) in [
+    for (writers, held, origin, expected) in [
         (AllowedWriters::Mirror, None, WriteOrigin::Client, mirrored),
         (AllowedWriters::Mirror, None, WriteOrigin::Marker, mirrored),
         (AllowedWriters::Markers, None, WriteOrigin::Client, mirrored),
@@ -1178,7 +1179,7 @@ fn x1_t4_client_writes_are_refused_in_a_mirrored_log_or_a_blocked_epoch() {
             policy,
             ..settings(1, false)
         });
-        world.handle(Event::Tier(RemoteLogRestrictions {
+        world.handle(Event::RemoteLog(RemoteLogRestrictions {
             floor: None,
             no_writes_until: held.map(epoch),
         }));
@@ -1186,14 +1187,14 @@ fn x1_t4_client_writes_are_refused_in_a_mirrored_log_or_a_blocked_epoch() {
         let ticket = world.register_request();
         world.handle(Event::Produce {
             ticket,
-            author,
+            origin,
             acks: Acks::Leader,
             deadline: MonoMillis::MAX,
         });
         assert_eq!(
             world.answers[&ticket],
             Some(expected),
-            "{writers:?} {author:?}"
+            "{writers:?} {origin:?}"
         );
     }
 }

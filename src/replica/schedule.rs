@@ -1,13 +1,13 @@
-//! Schedules the periodic work of replicas, so that housekeeping does not have to visit idle replicas.
+//! Schedules the periodic work of replicas, so that idle replicas need no visit.
 //!
-//! The agenda has one list for each kind of work (a *chore*), sorted by due time. Each periodic run of a chore (a *round*) removes the due
+//! The schedule has one list for each kind of work ([`Chore`]), sorted by due time. Each run through a list (a *round*) removes the due
 //! entries and visits their replicas.
 //!
 //! - A replica schedules itself, either for the next round or for the time at which its records or producers expire. After each visit it
 //!   schedules itself again if work remains. An unnecessary visit is harmless.
 //! - Records expire by the wall clock, so the due times are wall-clock times, and each round compares them with the current time. An entry
 //!   therefore becomes due when its records expire, even after a jump of the clock.
-//! - The agenda is bounded, because each replica has at most one entry for each chore.
+//! - The schedule is bounded, because each replica has at most one entry in each list.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +18,7 @@ use ottla_storage::time::WallMillis;
 
 use super::Replica;
 
-/// A due time that is earlier than any reading of the clock. A chore with this due time runs in the next round of housekeeping.
+/// A due time that is earlier than any reading of the clock. Work with this due time runs in the next round.
 pub(crate) const DUE_IN_NEXT_ROUND: WallMillis = WallMillis::from_millis(i64::MIN);
 /// The due time of a replica that is not scheduled.
 pub(crate) const NEVER: WallMillis = WallMillis::MAX;
@@ -44,17 +44,17 @@ type ReplicasByDueTime = BTreeMap<(WallMillis, u64), Weak<Replica>>;
 
 /// The schedule of periodic work for all replicas of one broker.
 #[derive(Debug, Default)]
-pub(crate) struct PeriodicTaskSchedule {
+pub(crate) struct PeriodicWorkSchedule {
     lists: [Mutex<ReplicasByDueTime>; Chore::ALL.len()],
     next_number: AtomicU64,
 }
 
-impl PeriodicTaskSchedule {
-    /// Removes and returns the replicas for which `chore` is due. The caller must run the chore on each returned replica, because a
+impl PeriodicWorkSchedule {
+    /// Removes and returns the replicas for which `chore` is due. The caller must do that work on each returned replica, because a
     /// skipped replica may never be scheduled again.
     pub(crate) fn take_due_replicas(&self, chore: Chore, now: WallMillis) -> Vec<Arc<Replica>> {
         let due = {
-            let mut list = self.lock_schedule_of_task(chore);
+            let mut list = self.lock_list(chore);
             let later = list.split_off(&(now, u64::MAX));
             std::mem::replace(&mut *list, later)
         };
@@ -62,11 +62,11 @@ impl PeriodicTaskSchedule {
     }
 
     pub(crate) fn scheduled_replicas(&self, chore: Chore) -> Vec<Arc<Replica>> {
-        let list = self.lock_schedule_of_task(chore);
+        let list = self.lock_list(chore);
         list.values().filter_map(Weak::upgrade).collect()
     }
 
-    fn lock_schedule_of_task(&self, chore: Chore) -> MutexGuard<'_, ReplicasByDueTime> {
+    fn lock_list(&self, chore: Chore) -> MutexGuard<'_, ReplicasByDueTime> {
         self.lists[chore as usize].lock()
     }
 }
@@ -74,19 +74,19 @@ impl PeriodicTaskSchedule {
 /// One replica's entries in the broker's schedule of periodic work.
 #[derive(Debug)]
 pub(crate) struct ReplicaDueTimes {
-    agenda: Arc<PeriodicTaskSchedule>,
+    schedule: Arc<PeriodicWorkSchedule>,
     replica: Weak<Replica>,
     number: u64,
-    /// The time at which each kind of periodic work (`Chore`) is due for this replica, as last entered in `agenda`. The time stays here
-    /// even after `take_due_replicas` has removed the entry from `agenda`.
+    /// The time at which each kind of periodic work (`Chore`) is due for this replica, as last entered in `schedule`. The time stays here
+    /// even after `take_due_replicas` has removed the entry from `schedule`.
     due_times: [WallMillis; Chore::ALL.len()],
 }
 
 impl ReplicaDueTimes {
-    pub(crate) fn new(agenda: Arc<PeriodicTaskSchedule>, replica: Weak<Replica>) -> Self {
+    pub(crate) fn new(schedule: Arc<PeriodicWorkSchedule>, replica: Weak<Replica>) -> Self {
         Self {
-            number: agenda.next_number.fetch_add(1, Ordering::Relaxed),
-            agenda,
+            number: schedule.next_number.fetch_add(1, Ordering::Relaxed),
+            schedule,
             replica,
             due_times: [NEVER; Chore::ALL.len()],
         }
@@ -96,20 +96,20 @@ impl ReplicaDueTimes {
         self.due_times[chore as usize] == DUE_IN_NEXT_ROUND
     }
 
-    /// Schedules `chore` for this replica in the next round of housekeeping. Repeated calls before that round take no lock.
+    /// Schedules `chore` for this replica in the next round. Repeated calls before that round take no lock.
     pub(crate) fn schedule_for_next_round(&mut self, chore: Chore) {
         if !self.is_due_in_next_round(chore) {
             self.set_due_time(chore, DUE_IN_NEXT_ROUND);
         }
     }
 
-    /// Schedules the chore for `moment`, replacing any previous entry in the agenda. `NEVER` cancels the chore.
-    pub(crate) fn set_due_time(&mut self, chore: Chore, moment: WallMillis) {
-        let before = std::mem::replace(&mut self.due_times[chore as usize], moment);
-        let mut list = self.agenda.lock_schedule_of_task(chore);
+    /// Schedules `chore` for `due_time`, replacing any previous entry. `NEVER` cancels the work.
+    pub(crate) fn set_due_time(&mut self, chore: Chore, due_time: WallMillis) {
+        let before = std::mem::replace(&mut self.due_times[chore as usize], due_time);
+        let mut list = self.schedule.lock_list(chore);
         list.remove(&(before, self.number));
-        if moment != NEVER {
-            list.insert((moment, self.number), self.replica.clone());
+        if due_time != NEVER {
+            list.insert((due_time, self.number), self.replica.clone());
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Runs and schedules a replica's periodic work: ISR checks, retention and producer expiry.
 //!
-//! After an event that may have changed the log or its settings, the replica is scheduled for the next housekeeping run. Only that run
+//! After an event that may have changed the log or its settings, the replica is scheduled for the next round. Only that round
 //! computes the exact due time, which keeps appends cheap.
 
 use std::sync::atomic::Ordering;
 
 use ottla_storage::time::{MonoMillis, WallMillis};
 
-use super::super::agenda::{Chore, DUE_IN_NEXT_ROUND, NEVER};
 use super::super::core::effect;
+use super::super::schedule::{Chore, DUE_IN_NEXT_ROUND, NEVER};
 use super::{Driver, Event, Log};
 
 impl Event {
@@ -29,17 +29,17 @@ impl Event {
 }
 
 impl Driver {
-    pub(super) fn run_periodic_task(&mut self, now: MonoMillis, chore: Chore) {
+    pub(super) fn run_periodic_work(&mut self, now: MonoMillis, chore: Chore) {
         let next = match chore {
             Chore::CheckIsr => {
                 self.run_state_machine(now, effect::Event::CheckIsr);
-                // `schedule_periodic_tasks` runs after the queued events, and schedules another check if one is needed.
+                // `schedule_periodic_work` runs after the queued events, and schedules another check if one is needed.
                 Some(NEVER)
             }
             Chore::Retain => self.enforce_retention(now),
             Chore::ExpireProducers => self.expire_producers(),
         };
-        self.entries
+        self.due_times
             .set_due_time(chore, next.unwrap_or(DUE_IN_NEXT_ROUND));
     }
 
@@ -49,7 +49,7 @@ impl Driver {
         let due = match &mut self.log {
             Log::Open(log) => {
                 log.expire_producers(now);
-                self.producer_holds
+                self.producer_accounting
                     .expire(now, log.config().producers.expiry);
                 // During a truncation, the time of the next producer expiry is unknown, because the producer state is being rebuilt.
                 log.is_ready().then(|| log.producer_expiry_due())
@@ -70,13 +70,16 @@ impl Driver {
         let mut count = 0;
         if let Log::Open(log) = &mut self.log {
             // The producer state is empty during a truncation. Keep the old count, because most producers will be restored.
-            if log.producers().is_empty() && self.producer_holds.id_count() > 0 && !log.is_ready() {
+            if log.producers().is_empty()
+                && self.producer_accounting.id_count() > 0
+                && !log.is_ready()
+            {
                 return;
             }
             count = log.producers().len() as u64;
         }
-        if count != self.producer_holds.id_count() {
-            self.producer_holds
+        if count != self.producer_accounting.id_count() {
+            self.producer_accounting
                 .set_id_count(count, &self.counters.holdings);
         }
     }
@@ -89,20 +92,20 @@ impl Driver {
         self.run_state_machine(now, effect::Event::Retain);
         match &mut self.log {
             Log::Open(log) => log.retention_due(self.clock.wall()),
-            // There is no open log to delete from. If the log is opened later, `schedule_periodic_tasks` schedules retention again.
+            // There is no open log to delete from. If the log is opened later, `schedule_periodic_work` schedules retention again.
             _ => Some(NEVER),
         }
     }
 
     /// Schedules the periodic work (ISR check, retention, producer expiry) that the events just handled have made necessary.
-    pub(super) fn schedule_periodic_tasks(&mut self) {
-        if !self.entries.is_due_in_next_round(Chore::CheckIsr)
+    pub(super) fn schedule_periodic_work(&mut self) {
+        if !self.due_times.is_due_in_next_round(Chore::CheckIsr)
             && (self.core.needs_isr_checks()
                 || self.has_waiting_writes()
-                || self.leadership_awaits_remote_log_check()
-                || self.damage.trouble.has_damage())
+                || self.awaits_remote_log_check()
+                || self.damage.state.has_damage())
         {
-            self.entries
+            self.due_times
                 .set_due_time(Chore::CheckIsr, DUE_IN_NEXT_ROUND);
         }
         if !std::mem::take(&mut self.turn.may_have_changed_log) {
@@ -110,21 +113,22 @@ impl Driver {
         }
         match &self.log {
             Log::Open(log) => {
-                self.entries.schedule_for_next_round(Chore::Retain);
+                self.due_times.schedule_for_next_round(Chore::Retain);
                 if !log.producers().is_empty() {
-                    self.entries.schedule_for_next_round(Chore::ExpireProducers);
+                    self.due_times
+                        .schedule_for_next_round(Chore::ExpireProducers);
                 }
             }
-            Log::Closed | Log::Unavailable => self.entries.schedule_for_next_round(Chore::Retain),
+            Log::Closed | Log::Unavailable => self.due_times.schedule_for_next_round(Chore::Retain),
             Log::Doomed(_) | Log::Gone => {
                 for chore in Chore::ALL {
-                    self.entries.set_due_time(chore, NEVER);
+                    self.due_times.set_due_time(chore, NEVER);
                 }
             }
             Log::Opening { .. }
             | Log::Recovering
             | Log::Unwritten(_)
-            | Log::Making
+            | Log::Creating
             | Log::Moving(_) => {}
         }
     }
