@@ -82,28 +82,31 @@ pub(super) enum WaitReason {
 }
 
 /// Returns the peer list with each missing node id filled in from that peer's response. Returns `None` while any id is still unknown.
-pub(super) fn fill_in_peer_ids(asked: &[PeerResponse]) -> Option<Vec<Peer>> {
-    let named = |asked: &PeerResponse| {
-        let said = || asked.hello.map(|hello| hello.node);
-        let id = asked.peer.id.or_else(said)?;
+pub(super) fn fill_in_peer_ids(responses: &[PeerResponse]) -> Option<Vec<Peer>> {
+    let named = |response: &PeerResponse| {
+        let reported_id = || response.hello.map(|hello| hello.node);
+        let id = response.peer.id.or_else(reported_id)?;
         Some(Peer {
             id: Some(id),
-            ..asked.peer.clone()
+            ..response.peer.clone()
         })
     };
-    asked.iter().map(named).collect()
+    responses.iter().map(named).collect()
 }
 
 /// Decides the next step of the node `me` from the peers' latest responses.
-pub(super) fn decide_next_step(me: &Hello, asked: &[PeerResponse]) -> BootstrapStep {
-    let answered: Vec<(&Peer, Hello)> = asked
+pub(super) fn decide_next_step(me: &Hello, responses: &[PeerResponse]) -> BootstrapStep {
+    let answered: Vec<(&Peer, Hello)> = responses
         .iter()
-        .filter_map(|asked| Some((&asked.peer, asked.hello?)))
+        .filter_map(|response| Some((&response.peer, response.hello?)))
         .collect();
-    if let Some(waiting) = find_id_mismatch(&answered) {
-        return BootstrapStep::Wait(waiting);
+    if let Some(reason) = find_id_mismatch(&answered) {
+        return BootstrapStep::Wait(reason);
     }
-    let peers: Vec<Peer> = asked.iter().map(|asked| asked.peer.clone()).collect();
+    let peers: Vec<Peer> = responses
+        .iter()
+        .map(|response| response.peer.clone())
+        .collect();
     let is_me = |hello: &Hello| hello.node == me.node && hello.directory == me.directory;
     let others = || answered.iter().filter(|(_, hello)| hello.node != me.node);
     let mut cluster = me.cluster;
@@ -129,8 +132,8 @@ pub(super) fn decide_next_step(me: &Hello, asked: &[PeerResponse]) -> BootstrapS
     if !peers.is_empty() && !answered.iter().any(|(_, hello)| is_me(hello)) {
         return BootstrapStep::Wait(WaitReason::Unnamed(peers));
     }
-    let silent = asked.iter().filter(|asked| asked.hello.is_none());
-    let silent: Vec<_> = silent.map(|asked| asked.peer.clone()).collect();
+    let silent = responses.iter().filter(|response| response.hello.is_none());
+    let silent: Vec<_> = silent.map(|response| response.peer.clone()).collect();
     if !silent.is_empty() {
         return BootstrapStep::Wait(WaitReason::Silent(silent));
     }
@@ -145,13 +148,13 @@ pub(super) fn decide_next_step(me: &Hello, asked: &[PeerResponse]) -> BootstrapS
     if !finding.is_empty() {
         return BootstrapStep::Wait(WaitReason::Finding(ids(finding)));
     }
-    let founder = |(peer, hello): &(&Peer, Hello)| InitialVoter {
+    let initial_voter = |(peer, hello): &(&Peer, Hello)| InitialVoter {
         directory: hello.directory,
         address: peer.address(),
     };
     let mut members: BTreeMap<BrokerId, InitialVoter> = answered
         .iter()
-        .map(|answer| (answer.1.node, founder(answer)))
+        .map(|answer| (answer.1.node, initial_voter(answer)))
         .collect_tree();
     members.entry(me.node).or_insert_with(|| InitialVoter {
         directory: me.directory,
@@ -331,13 +334,13 @@ mod tests {
     }
 
     fn initial_voters(nodes: &[i32]) -> BTreeMap<BrokerId, InitialVoter> {
-        let founder = |node: &i32| InitialVoter {
+        let initial_voter = |node: &i32| InitialVoter {
             directory: directory_id(*node),
             address: peer(*node).address(),
         };
         nodes
             .iter()
-            .map(|node| (id(*node), founder(node)))
+            .map(|node| (id(*node), initial_voter(node)))
             .collect()
     }
 
@@ -454,12 +457,12 @@ mod tests {
             cluster: Some(CLUSTER),
             ..empty_node_hello(1)
         };
-        let BootstrapStep::Wait(waiting) =
+        let BootstrapStep::Wait(reason) =
             next_step_in_three_node_cluster(me, &[empty_node_hello(2), foreign])
         else {
             panic!("must wait");
         };
-        assert!(waiting.to_string().starts_with("node 3 belongs to cluster"));
+        assert!(reason.to_string().starts_with("node 3 belongs to cluster"));
         let answers = [
             peer_response(1, true, Some(empty_node_hello(1))),
             peer_response(2, true, Some(empty_node_hello(3))),
@@ -484,20 +487,24 @@ mod tests {
 
     /// Returns the decision of node `me` if the peers are listed without ids, and every node has received the responses in `answers`.
     fn next_step_without_peer_ids(me: i32, answers: &[(i32, Option<Hello>)]) -> BootstrapStep {
-        let mut asked: Vec<PeerResponse> = answers
+        let mut responses: Vec<PeerResponse> = answers
             .iter()
             .map(|(node, hello)| peer_response(*node, false, *hello))
             .collect();
         let heard = |hello: Hello| Hello {
-            peers: fill_in_peer_ids(&asked).map_or(PeersDigest(0), |peers| PeersDigest::of(&peers)),
+            peers: fill_in_peer_ids(&responses)
+                .map_or(PeersDigest(0), |peers| PeersDigest::of(&peers)),
             ..hello
         };
         let me = heard(empty_node_hello(me));
-        let heard: Vec<_> = asked.iter().map(|asked| asked.hello.map(heard)).collect();
-        for (asked, hello) in asked.iter_mut().zip(heard) {
-            asked.hello = hello;
+        let heard: Vec<_> = responses
+            .iter()
+            .map(|response| response.hello.map(heard))
+            .collect();
+        for (response, hello) in responses.iter_mut().zip(heard) {
+            response.hello = hello;
         }
-        decide_next_step(&me, &asked)
+        decide_next_step(&me, &responses)
     }
 
     /// Regression: three nodes whose peers were listed without ids created three separate clusters, each of which looked healthy.
@@ -513,12 +520,12 @@ mod tests {
             next_step_without_peer_ids(3, &all),
             BootstrapStep::Wait(WaitReason::Lowest(id(1)))
         );
-        let BootstrapStep::Wait(waiting) =
+        let BootstrapStep::Wait(reason) =
             next_step_without_peer_ids(1, &[all[0], all[1], (3, None)])
         else {
             panic!("must wait");
         };
-        assert!(waiting.to_string().starts_with("waiting for h3:9093: "));
+        assert!(reason.to_string().starts_with("waiting for h3:9093: "));
         let join = BootstrapStep::Join { cluster: CLUSTER };
         let one_is_down = [all[0], (2, Some(member_hello(2))), (3, None)];
         assert_eq!(next_step_without_peer_ids(1, &one_is_down), join);
@@ -528,7 +535,7 @@ mod tests {
     fn a_node_waits_while_the_ids_of_its_peers_are_ambiguous() {
         let all = [1, 2].map(|node| (node, Some(empty_node_hello(node))));
         let wait = |step| match step {
-            BootstrapStep::Wait(waiting) => waiting.to_string(),
+            BootstrapStep::Wait(reason) => reason.to_string(),
             step => panic!("{step:?}"),
         };
         assert!(wait(next_step_without_peer_ids(3, &all)).starts_with("none of "));
@@ -537,15 +544,18 @@ mod tests {
         assert!(said.contains("node 1 answers at h1:9093 and at h3:9093"));
         // Nodes 1 and 2 have different digests of their peer lists. In the first case the addresses are the same, but node 2 has not
         // learned the peers' ids yet. In the second case the lists really differ.
-        let asked = [1, 2].map(|node| peer_response(node, false, Some(empty_node_hello(node))));
-        let peers: Vec<Peer> = asked.iter().map(|asked| asked.peer.clone()).collect();
+        let responses = [1, 2].map(|node| peer_response(node, false, Some(empty_node_hello(node))));
+        let peers: Vec<Peer> = responses
+            .iter()
+            .map(|response| response.peer.clone())
+            .collect();
         for (theirs, expected) in [
             (PeersDigest::of(&peers), WaitReason::Finding(vec![id(2)])),
             (PeersDigest(5), WaitReason::OtherPeers(vec![id(2)])),
         ] {
-            let mut asked = asked.clone();
-            let peers = PeersDigest::of(&fill_in_peer_ids(&asked).unwrap());
-            asked[1].hello = Some(Hello {
+            let mut responses = responses.clone();
+            let peers = PeersDigest::of(&fill_in_peer_ids(&responses).unwrap());
+            responses[1].hello = Some(Hello {
                 peers: theirs,
                 ..empty_node_hello(2)
             });
@@ -553,7 +563,10 @@ mod tests {
                 peers,
                 ..empty_node_hello(1)
             };
-            assert_eq!(decide_next_step(&me, &asked), BootstrapStep::Wait(expected));
+            assert_eq!(
+                decide_next_step(&me, &responses),
+                BootstrapStep::Wait(expected)
+            );
         }
     }
 }

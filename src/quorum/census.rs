@@ -34,15 +34,15 @@ pub async fn probe_addresses(
     addresses: Vec<String>,
     security: &ClientSecurity,
 ) -> Vec<(String, ProbeResult)> {
-    let (peers, mut asking) = (Peers::new(None, &[], security), JoinSet::new());
+    let (peers, mut probes) = (Peers::new(None, &[], security), JoinSet::new());
     for address in addresses {
         let peers = peers.clone();
-        asking.spawn(async move {
-            let presence = probe_address(&peers, &address).await;
-            (address, presence)
+        probes.spawn(async move {
+            let result = probe_address(&peers, &address).await;
+            (address, result)
         });
     }
-    asking.join_all().await
+    probes.join_all().await
 }
 
 async fn probe_address(peers: &Peers, address: &str) -> ProbeResult {

@@ -17,7 +17,7 @@ const INTACT_PEERS_MIN: usize = 2;
 impl QuorumStartup {
     /// Repairs a damaged or missing quorum log, or discards the log so that the node copies the metadata from other nodes. Before
     /// discarding the log, waits until those nodes are reachable.
-    pub(super) async fn repair_or_discard_damaged_log(&self) -> Result<(), QuorumError> {
+    pub(super) async fn handle_damaged_log(&self) -> Result<(), QuorumError> {
         let (disk, dir) = (&*self.config.disk, &self.config.log_dir);
         let repair_failed = |source| QuorumError::Repair {
             dir: dir.clone(),
@@ -35,7 +35,7 @@ impl QuorumStartup {
             );
             return Ok(());
         }
-        if self.seeds.is_empty() && self.asking.peers.len() <= INTACT_PEERS_MIN {
+        if self.seeds.is_empty() && self.peer_poller.peers.len() <= INTACT_PEERS_MIN {
             let dir = dir.clone();
             return Err(match damage {
                 Some(damage) => QuorumError::LogDamaged { dir, damage },
@@ -81,12 +81,12 @@ impl QuorumStartup {
     }
 
     async fn wait_for_intact_peers(&self, problem: &str) {
-        let (me, mut said) = (self.listener_state.hello(), ThrottledWarning::default());
+        let (me, mut warning) = (self.listener_state.hello(), ThrottledWarning::default());
         loop {
-            let asked = self.asking.request_hellos().await;
-            let others = asked
+            let responses = self.peer_poller.request_hellos().await;
+            let others = responses
                 .iter()
-                .filter_map(|asked| asked.hello)
+                .filter_map(|response| response.hello)
                 .filter(|other| {
                     other.node != me.node
                         && other.quorum_id() == me.quorum_id()
@@ -95,7 +95,7 @@ impl QuorumStartup {
             if others.count() >= INTACT_PEERS_MIN {
                 return;
             }
-            said.warn(format!(
+            warning.warn(format!(
                 "{problem}. Waiting for {INTACT_PEERS_MIN} other nodes with intact metadata, from which this node copies it: start \
                  them. If a majority of the voters has lost its metadata, see `ottla quorum recover --help`"
             ));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_raft::Raft;
 
-use super::keeper::MembershipManager;
+use super::membership::MembershipManager;
 use super::{ClusterIdentity, WARNING_INTERVAL};
 
 /// After each change of the membership, updates the known addresses, closes unneeded connections and stores this node's own address.
@@ -13,13 +13,13 @@ use super::{ClusterIdentity, WARNING_INTERVAL};
 /// `would_found` is true if the node's settings name no other node, so that with an empty disk it would create a second cluster instead
 /// of rejoining this one. This task warns about that as soon as the quorum has several voters.
 pub(super) async fn follow_membership_changes(
-    keeper: Arc<MembershipManager>,
+    manager: Arc<MembershipManager>,
     identity: Arc<dyn ClusterIdentity>,
     mut would_found: bool,
 ) {
-    let connections = &keeper.asking.connections;
+    let connections = &manager.peer_poller.connections;
     loop {
-        let metrics = keeper.raft.metrics();
+        let metrics = manager.raft.metrics();
         connections.roster().update_from_membership(&metrics);
         connections.close_unneeded_connections(&metrics);
         let is_alone = metrics.voters.len() == 1 && metrics.observers.is_empty();
@@ -34,7 +34,7 @@ pub(super) async fn follow_membership_changes(
         {
             tracing::warn!(%error, "could not store this node's address: its next start needs --peers or --join");
         }
-        if !keeper.raft.membership_after(metrics.membership_at).await {
+        if !manager.raft.membership_after(metrics.membership_at).await {
             return;
         }
     }
@@ -43,25 +43,25 @@ pub(super) async fn follow_membership_changes(
 /// Keeps sending `Hello` to `address` for as long as no member of the quorum has that address. If a node starts there with an empty disk,
 /// it learns that the cluster exists, and does not create a second one. `address` comes from `--join` or `--peers`.
 pub(super) async fn announce_cluster_to_non_member(
-    keeper: Arc<MembershipManager>,
+    manager: Arc<MembershipManager>,
     address: String,
 ) {
     loop {
-        let metrics = keeper.raft.metrics();
+        let metrics = manager.raft.metrics();
         let mut members = metrics.voters.values().chain(metrics.observers.values());
         if metrics.voters.is_empty() || members.any(|it| it.address == address) {
-            if !keeper.raft.membership_after(metrics.membership_at).await {
+            if !manager.raft.membership_after(metrics.membership_at).await {
                 return;
             }
         } else {
             let me = super::Hello {
                 is_initialized: true,
-                ..keeper.asking.listener_state.hello()
+                ..manager.peer_poller.listener_state.hello()
             };
             // The response does not matter. The call only tells the recipient that this cluster exists.
             drop(
-                keeper
-                    .asking
+                manager
+                    .peer_poller
                     .connections
                     .exchange_hellos(address.clone(), &me)
                     .await,
@@ -72,7 +72,7 @@ pub(super) async fn announce_cluster_to_non_member(
 }
 
 /// Runs on a node without a quorum listener. Warns periodically if the stored membership lists other nodes, which this node cannot reach.
-pub(super) async fn warn_of_missing_quorum_listener(raft: Raft) {
+pub(super) async fn warn_of_missing_listener(raft: Raft) {
     let metrics = raft.metrics();
     let members = metrics.voters.iter().chain(&metrics.observers);
     let others = members.filter(|(node, _)| **node != metrics.node).take(5);

@@ -60,7 +60,7 @@ pub(super) fn read_addresses(reader: &mut Reader<'_>) -> Result<Addresses, Decod
 }
 
 /// Returns the bytes in `writer`, or an empty vector if encoding failed, for example because a string was too long.
-pub(super) fn encoded_bytes_or_empty_on_error(writer: Writer) -> Vec<u8> {
+pub(super) fn encoded_bytes(writer: Writer) -> Vec<u8> {
     let bytes = writer.finish().ok().and_then(Segments::into_bytes);
     bytes.unwrap_or_default().to_vec()
 }
@@ -103,8 +103,8 @@ impl Hello {
         self.encode_response(&KnownAddresses::default())
     }
 
-    /// Encodes this `Hello` as a response, and appends `expected`, the node addresses that this node knows.
-    pub(super) fn encode_response(&self, expected: &KnownAddresses) -> Vec<u8> {
+    /// Encodes this `Hello` as a response, and appends `known`, the node addresses that this node knows.
+    pub(super) fn encode_response(&self, known: &KnownAddresses) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.i32(MAGIC);
         writer.i16(VERSION);
@@ -113,18 +113,18 @@ impl Hello {
         writer.uuid(self.cluster.unwrap_or_default());
         writer.bool(self.is_initialized);
         writer.i32(i32::from_be_bytes(self.peers.0.to_be_bytes()));
-        if let Some(peers) = &expected.peers {
+        if let Some(peers) = &known.peers {
             writer.array(peers, |writer, peer| {
                 writer.i32(peer.id.map_or(-1, BrokerId::get));
                 writer.string(&peer.host);
                 writer.u16(peer.port);
             });
         }
-        if let Some(members) = &expected.members {
+        if let Some(members) = &known.members {
             writer.uuid(self.incarnation.unwrap_or_default());
             write_addresses(&mut writer, members);
         }
-        encoded_bytes_or_empty_on_error(writer)
+        encoded_bytes(writer)
     }
 
     /// The id that all members of one quorum share: the id from the last recovery, restore or import, or else the cluster id.
@@ -138,12 +138,12 @@ impl Hello {
 
     pub(super) fn decode_response(bytes: &[u8]) -> Result<(Self, KnownAddresses), HelloError> {
         let mut reader = Reader::new(bytes);
-        let (mut hello, mut expected) = (
+        let (mut hello, mut known) = (
             Self::read_fixed_fields(&mut reader)?,
             KnownAddresses::default(),
         );
         if reader.remaining() > 0 {
-            expected.peers = Some(reader.array(|reader| {
+            known.peers = Some(reader.array(|reader| {
                 Ok(Peer {
                     id: BrokerId::from_wire(reader.i32()?),
                     host: reader.string()?.into_owned(),
@@ -153,9 +153,9 @@ impl Hello {
         }
         if reader.remaining() > 0 {
             hello.incarnation = Some(reader.uuid()?).filter(|id| !id.is_nil());
-            expected.members = Some(read_addresses(&mut reader)?);
+            known.members = Some(read_addresses(&mut reader)?);
         }
-        Ok((hello, expected))
+        Ok((hello, known))
     }
 
     fn read_fixed_fields(reader: &mut Reader<'_>) -> Result<Self, HelloError> {
@@ -235,21 +235,15 @@ mod tests {
             &[1, 2, 3, 4],
         ];
         assert_eq!(hello.encode(), fields.concat());
-        let (mut bytes, mut expected) = (fields.concat(), KnownAddresses::default());
-        assert_eq!(
-            Hello::decode_response(&bytes),
-            Ok((hello, expected.clone()))
-        );
-        expected.peers = Some(vec![peer(2, "b")]);
+        let (mut bytes, mut known) = (fields.concat(), KnownAddresses::default());
+        assert_eq!(Hello::decode_response(&bytes), Ok((hello, known.clone())));
+        known.peers = Some(vec![peer(2, "b")]);
         bytes.extend([0, 0, 0, 1, 0, 0, 0, 2, 0, 1, b'b', 0x23, 0x85]);
-        assert_eq!(
-            Hello::decode_response(&bytes),
-            Ok((hello, expected.clone()))
-        );
-        expected.members = Some(vec![(hello.node, "c:1".to_owned())]);
+        assert_eq!(Hello::decode_response(&bytes), Ok((hello, known.clone())));
+        known.members = Some(vec![(hello.node, "c:1".to_owned())]);
         bytes.extend([&[0; 16][..], &[0, 0, 0, 1, 0, 0, 0, 3, 0, 3], b"c:1"].concat());
-        assert_eq!(hello.encode_response(&expected), bytes);
-        assert_eq!(Hello::decode_response(&bytes), Ok((hello, expected)));
+        assert_eq!(hello.encode_response(&known), bytes);
+        assert_eq!(Hello::decode_response(&bytes), Ok((hello, known)));
         let peers = PeersDigest::of(&[peer(2, "b"), peer(1, "a")]);
         assert_eq!(peers.0, crc32fast::hash(b"1@a:9093,2@b:9093,"));
     }

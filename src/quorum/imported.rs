@@ -35,8 +35,8 @@ impl QuorumStartup {
             file => file.map_err(failed)?,
         };
         self.listener_state.set_newly_imported();
-        if let Some(founder) = self.wait_to_learn_who_creates_quorum().await {
-            self.create_quorum(&*file, founder).map_err(failed)?;
+        if let Some(initial_voter) = self.wait_for_quorum_creator().await {
+            self.create_quorum(&*file, initial_voter).map_err(failed)?;
             tracing::info!("starting the cluster with the imported or restored metadata");
         } else if self.has_log()? {
             Raft::set_aside(disk, dir).map_err(failed)?;
@@ -48,20 +48,20 @@ impl QuorumStartup {
 
     /// Waits until it is clear which node creates the quorum. If this node must create it, returns this node's directory id and address.
     /// Returns `None` if another node has created the quorum.
-    async fn wait_to_learn_who_creates_quorum(&self) -> Option<InitialVoter> {
+    async fn wait_for_quorum_creator(&self) -> Option<InitialVoter> {
         if !self.seeds.is_empty() {
             self.await_leader_at_join_addresses().await;
             return None;
         }
         let me = self.listener_state.hello();
-        let mut said = ThrottledWarning::default();
+        let mut warning = ThrottledWarning::default();
         loop {
-            let (asked, step) = self.poll_peers_and_choose_next_step().await;
-            let waiting = match step {
+            let (responses, step) = self.next_bootstrap_step().await;
+            let reason = match step {
                 BootstrapStep::Initialize { mut members, .. } => return members.remove(&me.node),
-                BootstrapStep::Wait(waiting) => waiting,
+                BootstrapStep::Wait(reason) => reason,
                 BootstrapStep::Join { .. } => {
-                    let begun = asked
+                    let begun = responses
                         .iter()
                         .filter_map(|it| it.hello)
                         .filter(|it| it.is_initialized);
@@ -71,7 +71,7 @@ impl QuorumStartup {
                     WaitReason::OtherImport(begun.map(|it| it.node).collect())
                 }
             };
-            said.warn(waiting.to_string());
+            warning.warn(reason.to_string());
             tokio::time::sleep(PEER_POLL_INTERVAL).await;
         }
     }
@@ -81,7 +81,7 @@ impl QuorumStartup {
     fn create_quorum(
         &self,
         file: &dyn ottla_raft::fs::File,
-        founder: InitialVoter,
+        initial_voter: InitialVoter,
     ) -> io::Result<()> {
         let (disk, dir, node) = (&*self.config.disk, &self.config.log_dir, self.config.node);
         let mut state = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
@@ -89,7 +89,7 @@ impl QuorumStartup {
         let image = snapshot::decode(&state).map_err(|error| {
             io::Error::other(format!("{error}. Import or restore this node again"))
         })?;
-        if self.asking.peers.is_empty() && image.brokers().iter().any(|it| it.id != node) {
+        if self.peer_poller.peers.is_empty() && image.brokers().iter().any(|it| it.id != node) {
             return Err(io::Error::other(
                 "the cluster has other nodes, so this one needs --peers or --join",
             ));
@@ -101,7 +101,7 @@ impl QuorumStartup {
                 disk,
                 dir,
                 node_id(node),
-                raft_member(founder.directory, founder.address),
+                raft_member(initial_voter.directory, initial_voter.address),
                 &state,
             )
             .map(drop)

@@ -1,10 +1,10 @@
-//! The joining node's side of joining a cluster. The node finds the quorum's leader and sends it an *application*, a request for
+//! The joining node's side of joining a cluster. The node finds the quorum's leader and sends it a *join request*, which asks for
 //! membership, whenever the cluster's record of the node is missing or outdated.
 //!
 //! - A node starts its search only at addresses that the operator gave, and at stored addresses that `AddressRoster` allows it to call.
 //!   This keeps a node that runs on a copy of another cluster's disk from contacting that cluster.
-//! - A broker sends no application while it receives Raft calls from the leader and the cluster's record is correct. A controller-only node
-//!   repeats its application periodically, as a substitute for broker heartbeats.
+//! - A broker sends no join request while it receives Raft calls from the leader and the cluster's record is correct. A controller-only node
+//!   repeats its join request periodically, as a substitute for broker heartbeats.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,9 +22,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::application::{JoinRequest, JoinResponse, JoiningNode, Outcome};
 use super::hello::Hello;
-use super::keeper::MembershipManager;
+use super::join_request::{JoinRequest, JoinResponse, JoiningNode, Outcome};
+use super::membership::MembershipManager;
 use super::transport::{JoinTarget, Peers};
 use super::{ThrottledWarning, raft_member};
 
@@ -82,15 +82,14 @@ impl JoinClient {
 
     /// Asks the cluster to reserve an id for this node, and retries indefinitely.
     pub async fn request_node_id(&self, security: &ClientSecurity) -> BrokerId {
-        let (connections, application) = (
+        let (connections, request) = (
             Peers::new(None, &[], security),
             JoinRequest::Id(self.record.clone()),
         );
         loop {
-            if let Outcome::Id(id) =
-                retry_join_request_until_decided(&connections, &self.seeds, None, &application)
-                    .await
-                    .outcome
+            if let Outcome::Id(id) = await_join_decision(&connections, &self.seeds, None, &request)
+                .await
+                .outcome
             {
                 return id;
             }
@@ -118,41 +117,42 @@ impl JoinClient {
     /// stops hearing from the leader. A controller-only node also sends it periodically. Publishes the leader's decisions to `admission`.
     pub(super) async fn maintain_membership(
         self,
-        keeper: Arc<MembershipManager>,
+        manager: Arc<MembershipManager>,
         admission: watch::Sender<AdmissionStatus>,
     ) {
         let (mut retry, started) = (JoinBackoff::default(), Instant::now());
-        let connections = &keeper.asking.connections;
+        let connections = &manager.peer_poller.connections;
         loop {
-            let (metrics, sent) = (keeper.raft.metrics(), clock::mono());
-            let Some(applicant) = self.describe_this_node(&keeper, &metrics).await else {
+            let (metrics, sent) = (manager.raft.metrics(), clock::mono());
+            let Some(joining_node) = self.describe_this_node(&manager, &metrics).await else {
                 return;
             };
             let is_leader = metrics.leader == Some(metrics.node);
             let is_called = is_leader
-                || keeper
+                || manager
                     .raft
                     .since_leader()
                     .unwrap_or_else(|| started.elapsed())
                     < LEADER_SILENCE_MAX;
-            let is_known = is_called && is_own_membership_up_to_date(&keeper, &metrics, &applicant);
-            let is_listed = !applicant.record.has_joined && applicant.record.is_broker;
+            let is_known =
+                is_called && is_own_membership_up_to_date(&manager, &metrics, &joining_node);
+            let is_listed = !joining_node.record.has_joined && joining_node.record.is_broker;
             let mut failure = None;
             if !is_known || !self.record.is_broker {
-                let me = keeper.asking.listener_state.hello();
-                let application = JoinRequest::Membership(applicant);
-                let ruling = if is_leader {
-                    fail_on_wait_or_redirect(keeper.answer_application(application).await)
+                let me = manager.peer_poller.listener_state.hello();
+                let request = JoinRequest::Membership(joining_node);
+                let response = if is_leader {
+                    require_decision(manager.answer_join_request(request).await)
                 } else {
                     send_join_request_to_targets(
                         connections,
-                        self.join_request_targets(&keeper, &metrics),
+                        self.join_request_targets(&manager, &metrics),
                         Some(&me),
-                        &application,
+                        &request,
                     )
                     .await
                 };
-                match ruling {
+                match response {
                     Ok(JoinResponse {
                         outcome: Outcome::Granted(version),
                         voters,
@@ -206,7 +206,7 @@ impl JoinClient {
                 retry = JoinBackoff::default();
                 task::sleep_aligned(CHECK_INTERVAL).await;
             } else {
-                retry.warn_and_sleep(failure.flatten()).await;
+                retry.back_off(failure.flatten()).await;
             }
         }
     }
@@ -214,12 +214,12 @@ impl JoinClient {
     /// Describes this node for a membership request. Returns `None` if the node's quorum address or cluster id is unknown.
     async fn describe_this_node(
         &self,
-        keeper: &MembershipManager,
+        manager: &MembershipManager,
         metrics: &Metrics,
     ) -> Option<JoiningNode> {
         let (me, roster) = (
-            keeper.asking.listener_state.hello(),
-            keeper.asking.connections.roster(),
+            manager.peer_poller.listener_state.hello(),
+            manager.peer_poller.connections.roster(),
         );
         let is_unlisted = roster
             .own_address()
@@ -227,7 +227,7 @@ impl JoinClient {
         if roster.own_address().is_none() || (is_unlisted && own_member_entry(metrics).is_none()) {
             // Find out whether one of the `--peers` addresses is this node's own. The entries may lack node ids, so ask each address who it
             // is.
-            keeper.asking.request_hellos().await;
+            manager.peer_poller.request_hellos().await;
         }
         if roster.own_address().is_none() {
             let stored = own_member_entry(metrics).map(|own| own.address.clone());
@@ -239,7 +239,7 @@ impl JoinClient {
         }
         let address = roster.own_address()?;
         let has_joined = if roster.peers.is_empty() && self.seeds.is_empty() {
-            keeper.record(me.node).has_joined
+            manager.record(me.node).has_joined
         } else {
             !roster.is_configured_peer_address(&address)
         };
@@ -258,7 +258,7 @@ impl JoinClient {
     /// Lists the nodes to which this node can send its membership request, starting with the most likely leader.
     fn join_request_targets(
         &self,
-        keeper: &MembershipManager,
+        manager: &MembershipManager,
         metrics: &Metrics,
     ) -> Vec<JoinTarget> {
         let mut voters: Vec<_> = metrics.voters.iter().collect();
@@ -275,7 +275,7 @@ impl JoinClient {
                 member: member.clone(),
             })
         });
-        let roster = keeper.asking.connections.roster();
+        let roster = manager.peer_poller.connections.roster();
         let is_listed = roster
             .own_address()
             .is_some_and(|own| roster.is_configured_peer_address(&own));
@@ -299,18 +299,18 @@ fn own_member_entry(metrics: &Metrics) -> Option<&ottla_raft::Member> {
         .or_else(|| metrics.observers.get(&metrics.node))
 }
 
-/// Whether the local Raft membership and the local metadata already match `applicant`, which is this node's description of itself.
+/// Whether the local Raft membership and the local metadata already match `joining_node`, which is this node's description of itself.
 fn is_own_membership_up_to_date(
-    keeper: &MembershipManager,
+    manager: &MembershipManager,
     metrics: &Metrics,
-    applicant: &JoiningNode,
+    joining_node: &JoiningNode,
 ) -> bool {
-    let wanted = raft_member(applicant.directory, applicant.address.clone());
+    let wanted = raft_member(joining_node.directory, joining_node.address.clone());
     // For a node that is listed in --peers, the address need not match, because the leader's --peers may use another host name for it.
     let is_member = own_member_entry(metrics).is_some_and(|own| {
-        *own == wanted || (own.directory == wanted.directory && !applicant.record.has_joined)
+        *own == wanted || (own.directory == wanted.directory && !joining_node.record.has_joined)
     });
-    is_member && keeper.stored_record_matches(applicant)
+    is_member && manager.stored_record_matches(joining_node)
 }
 
 /// The reason why a request to join the quorum has not succeeded.
@@ -330,7 +330,7 @@ struct JoinBackoff {
 }
 
 impl JoinBackoff {
-    async fn warn_and_sleep(&mut self, failure: Option<JoinFailure>) {
+    async fn back_off(&mut self, failure: Option<JoinFailure>) {
         let waited = self
             .failing_since
             .get_or_insert_with(Instant::now)
@@ -346,20 +346,20 @@ impl JoinBackoff {
     }
 }
 
-/// Sends `application` to `seeds` repeatedly, until a leader decides on it. If `me` is given, only responses from the quorum that `me`
+/// Sends `request` to `seeds` repeatedly, until a leader decides on it. If `me` is given, only responses from the quorum that `me`
 /// belongs to are accepted.
-pub(super) async fn retry_join_request_until_decided(
+pub(super) async fn await_join_decision(
     connections: &Peers,
     seeds: &[Peer],
     me: Option<&Hello>,
-    application: &JoinRequest,
+    request: &JoinRequest,
 ) -> JoinResponse {
     let mut retry = JoinBackoff::default();
     loop {
         let targets = seeds.iter().map(|seed| JoinTarget::Address(seed.address()));
-        match send_join_request_to_targets(connections, targets.collect(), me, application).await {
-            Ok(ruling) => return ruling,
-            Err(failure) => retry.warn_and_sleep(Some(failure)).await,
+        match send_join_request_to_targets(connections, targets.collect(), me, request).await {
+            Ok(response) => return response,
+            Err(failure) => retry.back_off(Some(failure)).await,
         }
     }
 }
@@ -369,22 +369,22 @@ async fn send_join_request_to_targets(
     connections: &Peers,
     targets: Vec<JoinTarget>,
     me: Option<&Hello>,
-    application: &JoinRequest,
+    request: &JoinRequest,
 ) -> Result<JoinResponse, JoinFailure> {
-    let (bytes, mut failures) = (application.encode(), Vec::new());
+    let (bytes, mut failures) = (request.encode(), Vec::new());
     for target in targets {
-        let mut ruling = send_join_request_to_target(connections, &target, me, &bytes).await;
+        let mut response = send_join_request_to_target(connections, &target, me, &bytes).await;
         if let Ok(JoinResponse {
             outcome: Outcome::Elsewhere(leader),
             voters,
             ..
-        }) = &ruling
+        }) = &response
         {
             // Store the voters' addresses even if there is no leader, so that this node lists them in its `Hello` responses. A candidate
             // that is not listed there may conclude that this node belongs to a copy of the cluster, and would not ask for its vote.
             connections.roster().set_reported_voters(voters.clone());
             if !leader.is_empty() {
-                ruling = send_join_request_to_target(
+                response = send_join_request_to_target(
                     connections,
                     &JoinTarget::Address(leader.clone()),
                     me,
@@ -393,9 +393,9 @@ async fn send_join_request_to_targets(
                 .await;
             }
         }
-        match ruling {
-            Ok(ruling) if !matches!(ruling.outcome, Outcome::Elsewhere(_)) => {
-                return fail_on_wait_or_redirect(ruling);
+        match response {
+            Ok(response) if !matches!(response.outcome, Outcome::Elsewhere(_)) => {
+                return require_decision(response);
             }
             Ok(_) => failures.insert(0, no_leader_failure()),
             Err(failure) => failures.push(failure),
@@ -415,11 +415,12 @@ fn no_leader_failure() -> JoinFailure {
     )
 }
 
-fn fail_on_wait_or_redirect(ruling: JoinResponse) -> Result<JoinResponse, JoinFailure> {
-    match ruling.outcome {
+/// Turns a response that tells this node to wait, or that redirects it, into a failure.
+fn require_decision(response: JoinResponse) -> Result<JoinResponse, JoinFailure> {
+    match response.outcome {
         Outcome::Wait(reason) => Err(JoinFailure::Refused(reason)),
         Outcome::Elsewhere(_) => Err(no_leader_failure()),
-        _ => Ok(ruling),
+        _ => Ok(response),
     }
 }
 
@@ -427,10 +428,10 @@ async fn send_join_request_to_target(
     connections: &Peers,
     target: &JoinTarget,
     me: Option<&Hello>,
-    application: &[u8],
+    request: &[u8],
 ) -> Result<JoinResponse, JoinFailure> {
     let address = target.address();
-    let answer = connections.send_join_request(target, application).await.map_err(|error| {
+    let answer = connections.send_join_request(target, request).await.map_err(|error| {
         JoinFailure::Unanswered(format!(
             "no quorum listener answers at {address} ({error}). Check that the node runs, that this is its quorum port (usually \
              9093) and not its client port, and that both nodes have the same secret and TLS settings"
@@ -441,14 +442,17 @@ async fn send_join_request_to_target(
             "the node at {address} runs a release that cannot be joined: upgrade the cluster first"
         ))
     })?;
-    let ruling = JoinResponse::decode(&answer).ok_or_else(|| {
+    let response = JoinResponse::decode(&answer).ok_or_else(|| {
         JoinFailure::Unanswered(format!(
             "the node at {address} is not in a cluster yet: its log says what it waits for"
         ))
     })?;
-    match me.filter(|me| me.quorum_id().is_some_and(|own| own != ruling.quorum_id())) {
-        None => Ok(ruling),
-        Some(me) if me.cluster == Some(ruling.cluster) => {
+    match me.filter(|me| {
+        me.quorum_id()
+            .is_some_and(|own| own != response.quorum_id())
+    }) {
+        None => Ok(response),
+        Some(me) if me.cluster == Some(response.cluster) => {
             Err(JoinFailure::Refused(incarnation_mismatch_message(address)))
         }
         Some(_) => Err(JoinFailure::Refused(format!(

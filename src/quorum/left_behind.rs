@@ -26,9 +26,9 @@ pub struct MembersWithNewAddress {
 impl MembersWithNewAddress {
     /// Finds the other members whose addresses in the newly opened quorum log are not in `--peers`. The result is empty unless this node's
     /// own address has changed too. `address` is used as this node's address if `--peers` does not give one.
-    pub(super) fn find(raft: &Raft, asking: &PeerPoller, address: Option<&str>) -> Self {
+    pub(super) fn find(raft: &Raft, peer_poller: &PeerPoller, address: Option<&str>) -> Self {
         let metrics = raft.metrics();
-        let roster = asking.connections.roster();
+        let roster = peer_poller.connections.roster();
         let is_listed = |address: &str| roster.is_configured_peer_address(address);
         let members = metrics.voters.into_iter().chain(metrics.observers);
         let mut stored: BTreeMap<_, _> = members
@@ -44,9 +44,9 @@ impl MembersWithNewAddress {
         }
         Self {
             stored,
-            peers: asking.peers.clone(),
-            connections: asking.connections.clone(),
-            me: asking.listener_state.hello(),
+            peers: peer_poller.peers.clone(),
+            connections: peer_poller.connections.clone(),
+            me: peer_poller.listener_state.hello(),
         }
     }
 
@@ -55,20 +55,20 @@ impl MembersWithNewAddress {
     pub async fn probe_and_return_confirmed_ids(self) -> BTreeSet<NodeId> {
         let mut nodes = BTreeSet::new();
         for (node, stored) in &self.stored {
-            if !self.answers_at_old_and_new_address(*node, stored).await {
+            if !self.answers_at_both_addresses(*node, stored).await {
                 nodes.insert(*node);
             }
         }
         nodes
     }
 
-    async fn answers_at_old_and_new_address(&self, node: NodeId, stored: &str) -> bool {
+    async fn answers_at_both_addresses(&self, node: NodeId, stored: &str) -> bool {
         let mut peers = self.peers.iter();
         let Some(named) = peers.find(|peer| peer.id.map(node_id) == Some(node)) else {
             return false;
         };
-        let ask = |address| self.connections.exchange_hellos(address, &self.me);
-        let answers = tokio::join!(ask(named.address()), ask(stored.to_owned()));
+        let call_hello = |address| self.connections.exchange_hellos(address, &self.me);
+        let answers = tokio::join!(call_hello(named.address()), call_hello(stored.to_owned()));
         matches!(answers, (Ok(new), Ok(old)) if new == old)
     }
 }

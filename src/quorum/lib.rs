@@ -9,18 +9,18 @@
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
-mod application;
 mod bootstrap;
 mod census;
 mod damage;
 mod following;
 mod hello;
 mod imported;
+mod join_request;
 mod joining;
-mod keeper;
 mod left_behind;
 mod listener;
 mod majority;
+mod membership;
 pub mod relay;
 mod roster;
 mod transport;
@@ -46,19 +46,19 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use application::JoinRequest;
 use bootstrap::{BootstrapStep, PeerResponse, WaitReason};
 use hello::{Hello, PeersDigest};
-use keeper::MembershipManager;
+use join_request::JoinRequest;
+use membership::MembershipManager;
 use transport::Peers;
 
 pub use census::{ProbeResult, probe_addresses};
 pub use imported::IMPORTED_METADATA_FILE;
 pub use joining::{AdmissionStatus, JoinClient};
-pub use keeper::{NodeRegistry, QuorumHandle};
 pub use left_behind::MembersWithNewAddress;
 use listener::ListenerState;
 pub use listener::{BrokerConnection, BrokerDoor, CallAnswer, ServeBrokers};
+pub use membership::{NodeRegistry, QuorumHandle};
 pub use ottla_broker::members::node_id;
 pub use roster::AddressRoster;
 use transport::describe_dns_resolution;
@@ -79,7 +79,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 /// forwarding header. Raft's appends and snapshot chunks are smaller.
 const FRAME_BYTES_MAX: u32 = (100 << 20) + (1 << 20);
 /// The frame size that a plaintext listener reads if a client starts a TLS handshake by mistake (the low bytes vary).
-/// `FRAME_BYTES_MAX` must be smaller, so that the listener rejects the connection instead of waiting for that many bytes.
+/// `FRAME_BYTES_MAX` must be smaller, so that the listener refuses the connection instead of waiting for that many bytes.
 const TLS_HELLO_AS_FRAME_SIZE: u32 = 0x1603_0000;
 const _: () = assert!(FRAME_BYTES_MAX < TLS_HELLO_AS_FRAME_SIZE);
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
@@ -342,7 +342,7 @@ impl QuorumMember {
     }
 }
 
-/// Like [`QuorumMember::start`], but the node can also ask to join an existing cluster (`joining`) and admit other nodes (`registry`).
+/// Like [`QuorumMember::start`], but the node can also ask to join an existing cluster (`join_client`) and admit other nodes (`registry`).
 ///
 /// # Errors
 /// See [`QuorumError`].
@@ -350,9 +350,13 @@ pub async fn start_with_join_support(
     config: QuorumConfig,
     listener: Option<Listener>,
     machine: impl StateMachine,
-    (roster, joining, registry): (AddressRoster, JoinClient, Option<NodeRegistry>),
+    (roster, join_client, registry): (AddressRoster, JoinClient, Option<NodeRegistry>),
 ) -> Result<QuorumMember, QuorumError> {
-    if let Some(address) = joining.address.clone().filter(|_| config.peers.is_empty()) {
+    if let Some(address) = join_client
+        .address
+        .clone()
+        .filter(|_| config.peers.is_empty())
+    {
         roster.set_own_address(address);
     }
     let me = Hello {
@@ -367,67 +371,73 @@ pub async fn start_with_join_support(
     };
     let listener_state = ListenerState::new(me, roster.clone());
     let limits = listener_config(config.policy.clone());
-    let visits = listener::QuorumConnectionFactory(listener_state.clone(), config.policy.clone());
-    let serve = |listener| Server::start_guarded(listener, &limits, LISTENER_LIMITS, &visits);
+    let connection_factory =
+        listener::QuorumConnectionFactory(listener_state.clone(), config.policy.clone());
+    let serve =
+        |listener| Server::start_guarded(listener, &limits, LISTENER_LIMITS, &connection_factory);
     let server = listener.map(serve).transpose()?;
-    let asking = PeerPoller {
+    let peer_poller = PeerPoller {
         peers: config.peers.clone(),
         connections: Peers::with_roster(roster, &config.dialling),
         listener_state: listener_state.clone(),
     };
-    let mut search = QuorumStartup {
+    let mut startup = QuorumStartup {
         config,
         listener_state,
-        asking,
-        seeds: joining.seeds.clone(),
+        peer_poller,
+        seeds: join_client.seeds.clone(),
         raft: None,
     };
-    let raft = search.run(machine).await?;
-    let me = search.listener_state.hello();
+    let raft = startup.run(machine).await?;
+    let me = startup.listener_state.hello();
     let left_behind =
-        MembersWithNewAddress::find(&raft, &search.asking, joining.address.as_deref());
-    let would_found = search.is_standalone();
+        MembersWithNewAddress::find(&raft, &startup.peer_poller, join_client.address.as_deref());
+    let would_found = startup.is_standalone();
     let has_registry = registry.is_some();
-    let keeper =
-        MembershipManager::new(raft.clone(), search.asking, search.config.leaving, registry);
-    search.listener_state.set_membership_manager(&keeper);
+    let manager = MembershipManager::new(
+        raft.clone(),
+        startup.peer_poller,
+        startup.config.leaving,
+        registry,
+    );
+    startup.listener_state.set_membership_manager(&manager);
     let (admitted, admission) = watch::channel(AdmissionStatus::Pending);
-    task::spawn(keeper::log_leader_changes(raft.clone()));
+    task::spawn(membership::log_leader_changes(raft.clone()));
     let mut tasks = vec![task::spawn(majority::warn_about_lost_majority(
         raft.clone(),
     ))];
     if server.is_some() {
-        tasks.push(task::spawn(keeper.clone().run()));
-        let named = joining.seeds.iter().chain(&keeper.asking.peers);
+        tasks.push(task::spawn(manager.clone().run()));
+        let named = join_client.seeds.iter().chain(&manager.peer_poller.peers);
         tasks.extend(named.map(|it| {
             task::spawn(following::announce_cluster_to_non_member(
-                keeper.clone(),
+                manager.clone(),
                 it.address(),
             ))
         }));
         tasks.push(task::spawn(following::follow_membership_changes(
-            keeper.clone(),
-            search.config.identity,
+            manager.clone(),
+            startup.config.identity,
             would_found,
         )));
         tasks.extend(
             has_registry
-                .then(|| task::spawn(joining.maintain_membership(keeper.clone(), admitted))),
+                .then(|| task::spawn(join_client.maintain_membership(manager.clone(), admitted))),
         );
     } else {
-        tasks.push(task::spawn(following::warn_of_missing_quorum_listener(
+        tasks.push(task::spawn(following::warn_of_missing_listener(
             raft.clone(),
         )));
     }
     Ok(QuorumMember {
         raft,
         cluster: me.cluster.unwrap_or_default(),
-        door: BrokerDoor(search.listener_state),
+        door: BrokerDoor(startup.listener_state),
         server,
         handles: MemberHandles {
             left_behind,
             quorum: me.quorum_id().unwrap_or_default(),
-            handle: QuorumHandle(keeper),
+            handle: QuorumHandle(manager),
             admission,
         },
         tasks,
@@ -446,10 +456,10 @@ impl PeerPoller {
     /// If an entry of `--peers` gives only an address, this also records the id of the node that answered there.
     async fn request_hellos(&self) -> Vec<PeerResponse> {
         let me = self.listener_state.hello();
-        let mut asking = tokio::task::JoinSet::new();
+        let mut calls = tokio::task::JoinSet::new();
         for (at, peer) in self.peers.iter().cloned().enumerate() {
             let peers = self.connections.clone();
-            asking.spawn(async move {
+            calls.spawn(async move {
                 let hello = match peer.id {
                     Some(id) if id == me.node => Ok(me),
                     _ => peers.exchange_hellos(peer.address(), &me).await,
@@ -468,9 +478,12 @@ impl PeerPoller {
                 (at, PeerResponse { peer, hello })
             });
         }
-        let mut asked = asking.join_all().await;
-        asked.sort_by_key(|(at, _)| *at);
-        asked.into_iter().map(|(_, asked)| asked).collect()
+        let mut responses = calls.join_all().await;
+        responses.sort_by_key(|(at, _)| *at);
+        responses
+            .into_iter()
+            .map(|(_, response)| response)
+            .collect()
     }
 }
 
@@ -478,7 +491,7 @@ impl PeerPoller {
 struct QuorumStartup {
     config: QuorumConfig,
     listener_state: ListenerState,
-    asking: PeerPoller,
+    peer_poller: PeerPoller,
     /// The addresses of `--join`.
     seeds: Vec<Peer>,
     raft: Option<Raft>,
@@ -487,7 +500,7 @@ struct QuorumStartup {
 impl QuorumStartup {
     async fn run(&mut self, machine: impl StateMachine) -> Result<Raft, QuorumError> {
         let mut machine = Some(machine);
-        let mut said = ThrottledWarning::default();
+        let mut warning = ThrottledWarning::default();
         let me = self.listener_state.hello();
         let (is_alone, dir) = (self.is_standalone(), self.config.log_dir.clone());
         if me.is_initialized && is_alone {
@@ -497,9 +510,9 @@ impl QuorumStartup {
             if me.incarnation.is_some() {
                 self.bootstrap_after_import().await?;
             }
-            self.repair_or_discard_damaged_log().await?;
+            self.handle_damaged_log().await?;
             let raft = self
-                .start_raft((cluster, me.incarnation), &mut machine)
+                .start_raft(cluster, me.incarnation, &mut machine)
                 .await?;
             if raft.is_initialized().await? {
                 return Ok(raft);
@@ -518,34 +531,36 @@ impl QuorumStartup {
         let started = tokio::time::Instant::now();
         loop {
             let is_early =
-                !self.asking.peers.is_empty() && started.elapsed() < CLUSTER_CREATION_DELAY;
-            let (asked, step) = self.poll_peers_and_choose_next_step().await;
+                !self.peer_poller.peers.is_empty() && started.elapsed() < CLUSTER_CREATION_DELAY;
+            let (responses, step) = self.next_bootstrap_step().await;
             match step {
                 BootstrapStep::Initialize { .. } if is_early => {
                     tokio::time::sleep(PEER_POLL_INTERVAL).await;
                 }
-                BootstrapStep::Wait(waiting) => {
-                    said.warn(waiting.to_string());
+                BootstrapStep::Wait(reason) => {
+                    warning.warn(reason.to_string());
                     tokio::time::sleep(PEER_POLL_INTERVAL).await;
                 }
                 // A peer reports an incarnation id, which a cluster has only after a quorum recovery, a restore or an import. The peer's id
                 // may be outdated if the peer missed a later recovery, so `join` asks the quorum's leader for the current one.
                 BootstrapStep::Join { .. }
-                    if asked
+                    if responses
                         .iter()
                         .any(|it| it.hello.is_some_and(|it| it.incarnation.is_some())) =>
                 {
-                    return self.join(&self.asking.peers.clone(), &mut machine).await;
+                    return self
+                        .join(&self.peer_poller.peers.clone(), &mut machine)
+                        .await;
                 }
                 BootstrapStep::Join { cluster } => {
                     tracing::info!(cluster = %ottla_storage::LogId::new(cluster), "joining the quorum of an existing cluster");
-                    return self.start_raft((cluster, None), &mut machine).await;
+                    return self.start_raft(cluster, None, &mut machine).await;
                 }
                 BootstrapStep::Initialize { cluster, members } => {
                     let cluster = cluster.unwrap_or_else(|| self.config.identity.new_cluster());
-                    let raft = self.start_raft((cluster, None), &mut machine).await?;
-                    let members = members.into_iter().map(|(node, founder)| {
-                        let member = raft_member(founder.directory, founder.address);
+                    let raft = self.start_raft(cluster, None, &mut machine).await?;
+                    let members = members.into_iter().map(|(node, initial_voter)| {
+                        let member = raft_member(initial_voter.directory, initial_voter.address);
                         (node_id(node), member)
                     });
                     raft.initialize(members.collect_tree()).await?;
@@ -556,14 +571,14 @@ impl QuorumStartup {
     }
 
     /// Requests a `Hello` from all peers, and decides from the responses whether this node waits, joins a cluster or creates a cluster.
-    async fn poll_peers_and_choose_next_step(&self) -> (Vec<PeerResponse>, BootstrapStep) {
-        let asked = self.asking.request_hellos().await;
-        if let Some(peers) = bootstrap::fill_in_peer_ids(&asked) {
+    async fn next_bootstrap_step(&self) -> (Vec<PeerResponse>, BootstrapStep) {
+        let responses = self.peer_poller.request_hellos().await;
+        if let Some(peers) = bootstrap::fill_in_peer_ids(&responses) {
             self.listener_state
                 .set_peers_digest(PeersDigest::of(&peers));
         }
         let step = match (
-            bootstrap::decide_next_step(&self.listener_state.hello(), &asked),
+            bootstrap::decide_next_step(&self.listener_state.hello(), &responses),
             self.listener_state.member_that_called_recently(),
         ) {
             (
@@ -575,28 +590,20 @@ impl QuorumStartup {
             ) => BootstrapStep::Wait(WaitReason::Called(node, address)),
             (step, _) => step,
         };
-        (
-            asked,
-            self.postpone_bootstrap_if_peer_has_several_ips(step).await,
-        )
+        (responses, self.postpone_if_ambiguous(step).await)
     }
 
     /// Whether this node is configured to run alone: it has no `--join`, and `--peers` has at most one entry.
     fn is_standalone(&self) -> bool {
-        self.seeds.is_empty() && self.asking.peers.len() < 2
+        self.seeds.is_empty() && self.peer_poller.peers.len() < 2
     }
 
     /// Waits until a leader of this node's own cluster answers at the addresses of `--join`.
     async fn await_leader_at_join_addresses(&self) {
         let me = self.listener_state.hello();
-        let connections = &self.asking.connections;
-        joining::retry_join_request_until_decided(
-            connections,
-            &self.seeds,
-            Some(&me),
-            &JoinRequest::Cluster,
-        )
-        .await;
+        let connections = &self.peer_poller.connections;
+        joining::await_join_decision(connections, &self.seeds, Some(&me), &JoinRequest::Cluster)
+            .await;
     }
 
     /// Asks the nodes in `seeds` for the quorum's leader, and retries until the leader is found. Then stores that leader's cluster id on
@@ -608,30 +615,32 @@ impl QuorumStartup {
     ) -> Result<Raft, QuorumError> {
         let me = self.listener_state.hello();
         let me = Some(&me).filter(|me| me.cluster.is_some());
-        let found = joining::retry_join_request_until_decided(
-            &self.asking.connections,
+        let found = joining::await_join_decision(
+            &self.peer_poller.connections,
             seeds,
             me,
             &JoinRequest::Cluster,
         )
         .await;
-        self.asking
+        self.peer_poller
             .connections
             .roster()
             .set_reported_voters(found.voters);
         tracing::info!(cluster = %found.cluster, "joining the quorum of an existing cluster");
-        self.start_raft((found.cluster, found.incarnation), machine)
+        self.start_raft(found.cluster, found.incarnation, machine)
             .await
     }
 
     /// Returns `step`, but turns `Initialize` into `Wait` if a peer without a configured id has a host name with several addresses. A
     /// different machine could answer each call to such a peer.
-    async fn postpone_bootstrap_if_peer_has_several_ips(
-        &self,
-        step: BootstrapStep,
-    ) -> BootstrapStep {
+    async fn postpone_if_ambiguous(&self, step: BootstrapStep) -> BootstrapStep {
         if matches!(step, BootstrapStep::Initialize { .. }) {
-            for peer in self.asking.peers.iter().filter(|peer| peer.id.is_none()) {
+            for peer in self
+                .peer_poller
+                .peers
+                .iter()
+                .filter(|peer| peer.id.is_none())
+            {
                 if has_several_addresses(peer).await {
                     return BootstrapStep::Wait(WaitReason::Ambiguous(peer.clone()));
                 }
@@ -643,7 +652,8 @@ impl QuorumStartup {
     /// Stores the cluster id on disk and starts the Raft node. If the Raft node is already running, only returns its handle.
     async fn start_raft(
         &mut self,
-        (cluster, incarnation): (Uuid, Option<Uuid>),
+        cluster: Uuid,
+        incarnation: Option<Uuid>,
         machine: &mut Option<impl StateMachine>,
     ) -> Result<Raft, QuorumError> {
         if let Some(raft) = &self.raft {
@@ -668,7 +678,7 @@ impl QuorumStartup {
             config,
             disk,
             dir,
-            Arc::new(self.asking.connections.clone()),
+            Arc::new(self.peer_poller.connections.clone()),
             machine,
         )
         .await?;
@@ -684,7 +694,7 @@ impl QuorumStartup {
             // Otherwise they could create the cluster a second time if all nodes have lost their logs.
             self.listener_state.set_initialized();
         }
-        self.asking
+        self.peer_poller
             .connections
             .roster()
             .update_from_membership(&raft.metrics());
@@ -711,14 +721,14 @@ struct ThrottledWarning {
 }
 
 impl ThrottledWarning {
-    fn warn(&mut self, waiting: String) {
+    fn warn(&mut self, reason: String) {
         let now = tokio::time::Instant::now();
-        let is_said = |(last, at): &(String, tokio::time::Instant)| {
-            *last == waiting && now.duration_since(*at) < WARNING_INTERVAL
+        let is_logged = |(last, at): &(String, tokio::time::Instant)| {
+            *last == reason && now.duration_since(*at) < WARNING_INTERVAL
         };
-        if !self.last.as_ref().is_some_and(is_said) {
-            tracing::warn!("{waiting}");
-            self.last = Some((waiting, now));
+        if !self.last.as_ref().is_some_and(is_logged) {
+            tracing::warn!("{reason}");
+            self.last = Some((reason, now));
         }
     }
 }

@@ -38,7 +38,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::hello::{Hello, PeersDigest};
-use super::keeper::MembershipManager;
+use super::membership::MembershipManager;
 use super::roster::AddressRoster;
 
 /// After a call from a member of an existing cluster, a node with an empty disk creates no new cluster for this long. A running member
@@ -113,7 +113,7 @@ impl BrokerDoor {
 struct Inner {
     hello: Mutex<Hello>,
     roster: AddressRoster,
-    keeper: OnceLock<Weak<MembershipManager>>,
+    manager: OnceLock<Weak<MembershipManager>>,
     raft: OnceLock<Raft>,
     /// Set once `Raft::is_initialized` has returned true, or has failed because Raft has stopped. Raft need not be asked again after that.
     has_quorum: AtomicBool,
@@ -130,7 +130,7 @@ impl ListenerState {
         Self(Arc::new(Inner {
             hello: Mutex::new(hello),
             roster,
-            keeper: OnceLock::new(),
+            manager: OnceLock::new(),
             raft: OnceLock::new(),
             has_quorum: AtomicBool::new(false),
             is_newly_imported: AtomicBool::new(false),
@@ -192,9 +192,9 @@ impl ListenerState {
         hello.peers = peers;
     }
 
-    /// Starts answering other nodes' requests to join the quorum. `keeper` decides whether to grant them.
-    pub(super) fn set_membership_manager(&self, keeper: &Arc<MembershipManager>) {
-        let _ = self.0.keeper.set(Arc::downgrade(keeper));
+    /// Starts answering other nodes' requests to join the quorum. `manager` decides whether to grant them.
+    pub(super) fn set_membership_manager(&self, manager: &Arc<MembershipManager>) {
+        let _ = self.0.manager.set(Arc::downgrade(manager));
     }
 
     /// Starts accepting Raft calls.
@@ -206,7 +206,7 @@ impl ListenerState {
 impl ListenerState {
     /// Whether the Raft node is initialized. Also true if Raft has stopped. A positive result is cached, so that the leader's periodic
     /// `Hello` calls do not wake the quorum's thread.
-    async fn is_raft_initialized_or_stopped(&self, raft: &Raft) -> bool {
+    async fn has_quorum(&self, raft: &Raft) -> bool {
         let known = &self.0.has_quorum;
         if !known.load(Ordering::Relaxed) && raft.is_initialized().await.unwrap_or(true) {
             known.store(true, Ordering::Relaxed);
@@ -219,7 +219,7 @@ impl ListenerState {
         let hello = self.hello();
         let is_initialized = match self.0.raft.get() {
             _ if hello.is_initialized => true,
-            Some(raft) => self.is_raft_initialized_or_stopped(raft).await,
+            Some(raft) => self.has_quorum(raft).await,
             None if self.0.is_newly_imported.load(Ordering::Relaxed) => false,
             None if hello.cluster.is_some() => return None,
             None => false,
@@ -310,7 +310,7 @@ impl Service for QuorumConnection {
                 if let Some(report) = self.answer_health_check(request.body) {
                     return reply_with_body(correlation_id, &report);
                 }
-                let asker = request
+                let caller = request
                     .body
                     .try_into()
                     .ok()
@@ -320,7 +320,7 @@ impl Service for QuorumConnection {
                 // `Hello` in which `is_initialized` is set.
                 let greeting = Hello::decode(request.body).ok();
                 if let Some(member) =
-                    asker.or_else(|| Some(greeting.filter(|it| it.is_initialized)?.node))
+                    caller.or_else(|| Some(greeting.filter(|it| it.is_initialized)?.node))
                 {
                     *listener_state.lock_last_member_call() =
                         Some((member, self.peer.ip(), Instant::now()));
@@ -331,10 +331,10 @@ impl Service for QuorumConnection {
                     // `Hello`, so that the caller cannot create a second cluster.
                     return reply_with_body(correlation_id, b"");
                 }
-                let expected = listener_state.0.roster.addresses_for_hello(asker);
+                let known = listener_state.0.roster.addresses_for_hello(caller);
                 Reply::held(async move {
                     let hello = listener_state.hello_for_response().await;
-                    let hello = hello.map(|hello| hello.encode_response(&expected));
+                    let hello = hello.map(|hello| hello.encode_response(&known));
                     reply_with_body(correlation_id, &hello.unwrap_or_default())
                 })
             }
@@ -351,14 +351,14 @@ impl Service for QuorumConnection {
                 Reply::held(async move { reply_with_body(correlation_id, &answered.await) })
             }
             PrivateApi::Join => {
-                let Some(keeper) = self.listener_state.0.keeper.get().and_then(Weak::upgrade)
+                let Some(manager) = self.listener_state.0.manager.get().and_then(Weak::upgrade)
                 else {
                     return reply_with_body(correlation_id, b"");
                 };
                 frame.advance(start);
-                Reply::held(
-                    async move { reply_with_body(correlation_id, &keeper.answer(&frame).await) },
-                )
+                Reply::held(async move {
+                    reply_with_body(correlation_id, &manager.on_join_call(&frame).await)
+                })
             }
             PrivateApi::Relay => {
                 frame.advance(start);

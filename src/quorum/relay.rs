@@ -108,8 +108,9 @@ impl Relay {
         within: Duration,
     ) -> Result<Vec<u8>, RelayError> {
         let not_sent = |why: &str| RelayError::NotSent(why.to_owned());
+        let (host, port) = address;
         let to = self
-            .broker_at(address)
+            .broker_at(host, port)
             .ok_or_else(|| not_sent("no broker has this address"))?;
         let call = RelayCall {
             listener: (*self.listener).into(),
@@ -152,7 +153,7 @@ impl Relay {
         Ok(answer)
     }
 
-    fn broker_at(&self, (host, port): (&str, u16)) -> Option<BrokerId> {
+    fn broker_at(&self, host: &str, port: u16) -> Option<BrokerId> {
         let image = self.broker.metadata.load();
         let is_there = |endpoint: &ottla_metadata::record::EndpointRecord| {
             endpoint.host == host && endpoint.port == port

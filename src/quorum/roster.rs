@@ -111,19 +111,19 @@ impl AddressRoster {
         self.lock_learned_addresses().reported_voters = voters;
     }
 
-    /// Returns the addresses of the voters, of this node, and of `asker` if it is a member.
-    pub(super) fn member_addresses(&self, asker: Option<BrokerId>) -> Addresses {
+    /// Returns the addresses of the voters, of this node, and of `caller` if it is a member.
+    pub(super) fn member_addresses(&self, caller: Option<BrokerId>) -> Addresses {
         let learned = self.lock_learned_addresses();
-        let nodes = learned.voters.iter().copied().chain(asker);
+        let nodes = learned.voters.iter().copied().chain(caller);
         let stored = nodes.filter_map(|node| Some((node, learned.stored.get(&node)?.clone())));
         stored
             .chain(self.own.zip(learned.address.clone()))
             .collect()
     }
 
-    /// Returns the address lists for this node's `Hello` response to `asker`.
-    pub(super) fn addresses_for_hello(&self, asker: Option<BrokerId>) -> KnownAddresses {
-        let mut members = self.member_addresses(asker);
+    /// Returns the address lists for this node's `Hello` response to `caller`.
+    pub(super) fn addresses_for_hello(&self, caller: Option<BrokerId>) -> KnownAddresses {
+        let mut members = self.member_addresses(caller);
         members.extend_from_slice(&self.lock_learned_addresses().reported_voters);
         KnownAddresses {
             peers: Some(self.peers.clone()),
@@ -132,23 +132,23 @@ impl AddressRoster {
     }
 
     /// Decides whether the node that answered at `address` belongs to this cluster, or to a copy with the same ids, such as a restored
-    /// backup. `expected` holds the addresses that the answering node has for the cluster's nodes.
+    /// backup. `known` holds the addresses that the answering node has for the cluster's nodes.
     pub(super) fn check_same_cluster(
         &self,
         address: &str,
         hello: &Hello,
-        expected: &KnownAddresses,
+        known: &KnownAddresses,
     ) -> ClusterMatch {
-        match self.check_same_cluster_by_peer_list(address, hello, expected.peers.as_deref()) {
-            ClusterMatch::Foreign if self.is_own_address_listed_in(expected) => ClusterMatch::Ours,
+        match self.check_by_peer_list(address, hello, known.peers.as_deref()) {
+            ClusterMatch::Foreign if self.is_own_address_listed_in(known) => ClusterMatch::Ours,
             verdict => verdict,
         }
     }
 
     /// Whether the other node's list of members contains this node with its actual address.
-    fn is_own_address_listed_in(&self, expected: &KnownAddresses) -> bool {
+    fn is_own_address_listed_in(&self, known: &KnownAddresses) -> bool {
         let own = self.own.zip(self.own_address());
-        own.is_some_and(|own| expected.members.iter().flatten().any(|it| *it == own))
+        own.is_some_and(|own| known.members.iter().flatten().any(|it| *it == own))
     }
 
     /// Whether `--peers` contains this address.
@@ -158,7 +158,7 @@ impl AddressRoster {
 
     /// Decides whether the node at `address` belongs to this copy of the cluster, by comparing its `--peers` (`theirs`) with this node's.
     /// `theirs` is `None` if the other node runs an older release that does not send its list.
-    fn check_same_cluster_by_peer_list(
+    fn check_by_peer_list(
         &self,
         address: &str,
         hello: &Hello,
@@ -241,7 +241,7 @@ mod tests {
         theirs: &[&str],
     ) -> ClusterMatch {
         let theirs = peers(theirs);
-        roster.check_same_cluster_by_peer_list(address, &hello(3, &theirs), Some(&theirs))
+        roster.check_by_peer_list(address, &hello(3, &theirs), Some(&theirs))
     }
 
     #[test]
@@ -276,7 +276,7 @@ mod tests {
                 ClusterMatch::Foreign
             );
             let of_earlier_release =
-                copy.check_same_cluster_by_peer_list("c:1", &hello(3, &peers(&original)), None);
+                copy.check_by_peer_list("c:1", &hello(3, &peers(&original)), None);
             assert_eq!(of_earlier_release, ClusterMatch::Foreign);
         }
     }

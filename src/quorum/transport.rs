@@ -76,7 +76,7 @@ pub(super) struct Peers(Arc<PeersState>);
 struct PeersState {
     /// The addresses from `--peers` whose node ids are known.
     named: Mutex<BTreeMap<NodeId, String>>,
-    links: Mutex<ConnectionsByDestination>,
+    connections: Mutex<ConnectionsByDestination>,
     security: ClientSecurity,
     roster: Arc<AddressRoster>,
 }
@@ -136,7 +136,7 @@ impl Peers {
             .filter_map(|peer| Some((node_id(peer.id?), peer.address())));
         Self(Arc::new(PeersState {
             named: Mutex::new(named.collect_tree()),
-            links: Mutex::default(),
+            connections: Mutex::default(),
             security: security.clone(),
             roster: Arc::new(roster),
         }))
@@ -149,8 +149,8 @@ impl Peers {
     /// Closes the connections to nodes that are no longer members. A connection that was opened by address alone, without an expected node
     /// id, is closed unless its address is in `--peers`.
     pub(super) fn close_unneeded_connections(&self, metrics: &Metrics) {
-        let mut links = self.0.links.lock();
-        links.retain(|(destination, _), _| match destination.addressee {
+        let mut connections = self.0.connections.lock();
+        connections.retain(|(destination, _), _| match destination.addressee {
             Some(Identity { node, .. }) => {
                 metrics.voters.contains_key(&node) || metrics.observers.contains_key(&node)
             }
@@ -165,7 +165,7 @@ impl Peers {
     pub(super) async fn send_join_request(
         &self,
         to: &JoinTarget,
-        application: &[u8],
+        request: &[u8],
     ) -> Result<Option<Vec<u8>>, HelloOrJoinError> {
         let destination = match to {
             JoinTarget::Member(peer) => self.destination_of(peer),
@@ -178,13 +178,8 @@ impl Peers {
             return Ok(None);
         }
         Ok(Some(
-            self.call(
-                destination,
-                PrivateApi::Join,
-                application,
-                JOIN_CALL_TIMEOUT,
-            )
-            .await?,
+            self.call(destination, PrivateApi::Join, request, JOIN_CALL_TIMEOUT)
+                .await?,
         ))
     }
 
@@ -199,22 +194,23 @@ impl Peers {
         destination: CallDestination,
         api: PrivateApi,
     ) -> Arc<LazyConnection> {
-        let mut links = self.0.links.lock();
-        let link = links
-            .entry((destination, api))
-            .or_insert_with_key(|(destination, api)| {
-                let limits = match api {
-                    PrivateApi::Forward | PrivateApi::Relay => FORWARDING_CONNECTION_LIMITS,
-                    _ => PEER_LIMITS,
-                };
-                Arc::new(LazyConnection::new(
-                    destination.addresses.clone(),
-                    destination.addressee,
-                    limits,
-                    self.0.security.clone(),
-                    Arc::clone(&self.0.roster),
-                ))
-            });
+        let mut connections = self.0.connections.lock();
+        let link =
+            connections
+                .entry((destination, api))
+                .or_insert_with_key(|(destination, api)| {
+                    let limits = match api {
+                        PrivateApi::Forward | PrivateApi::Relay => FORWARDING_CONNECTION_LIMITS,
+                        _ => PEER_LIMITS,
+                    };
+                    Arc::new(LazyConnection::new(
+                        destination.addresses.clone(),
+                        destination.addressee,
+                        limits,
+                        self.0.security.clone(),
+                        Arc::clone(&self.0.roster),
+                    ))
+                });
         Arc::clone(link)
     }
 
@@ -264,8 +260,8 @@ impl Peers {
             b"",
             HELLO_TIMEOUT,
         );
-        let (hello, expected) = Hello::decode_response(&answer.await?)?;
-        Ok((hello, expected.members.unwrap_or_default()))
+        let (hello, known) = Hello::decode_response(&answer.await?)?;
+        Ok((hello, known.members.unwrap_or_default()))
     }
 
     /// Sends `me` to the node at `address`, and returns that node's `Hello`.
@@ -286,7 +282,7 @@ impl Peers {
 
     /// Asks the node at `address` whether `node` is a member of its quorum. Returns `false` if a call fails.
     pub(super) async fn remote_quorum_has_member(&self, address: &str, node: BrokerId) -> bool {
-        let ask = async |question: &[u8]| {
+        let call_hello = async |question: &[u8]| {
             let answer = self.call(
                 CallDestination::any_node_at(address.to_owned()),
                 PrivateApi::Hello,
@@ -297,14 +293,12 @@ impl Peers {
         };
         // First ask anonymously whether the recipient belongs to a quorum, and only then send the node id. If a recipient with an empty
         // disk got a node id, it would assume that an existing cluster is calling, and would postpone creating a new cluster.
-        ask(&[])
+        call_hello(&[])
             .await
             .is_some_and(|(hello, _)| hello.is_initialized)
-            && ask(&node.get().to_be_bytes())
+            && call_hello(&node.get().to_be_bytes())
                 .await
-                .is_some_and(|(_, expected)| {
-                    expected.members.iter().flatten().any(|(id, _)| *id == node)
-                })
+                .is_some_and(|(_, known)| known.members.iter().flatten().any(|(id, _)| *id == node))
     }
 }
 

@@ -128,7 +128,7 @@ impl LazyConnection {
     /// # Errors
     /// See [`OpenError`]. After a failed attempt, the next call tries the next address.
     pub(super) async fn wait_for_connection(self: &Arc<Self>, within: Duration) -> ConnectResult {
-        let mut opening = self.reuse_or_start_connect_attempt();
+        let mut opening = self.current_attempt();
         if let Some(opened) = &*opening.borrow() {
             return opened.clone();
         }
@@ -148,7 +148,7 @@ impl LazyConnection {
     }
 
     /// Returns the latest connection attempt if it is still usable, and otherwise starts a new one.
-    fn reuse_or_start_connect_attempt(self: &Arc<Self>) -> ConnectAttempt {
+    fn current_attempt(self: &Arc<Self>) -> ConnectAttempt {
         let mut last_attempt = self.last_attempt.lock();
         if let Some(opening) = last_attempt
             .as_ref()
@@ -170,7 +170,7 @@ impl LazyConnection {
         let at = self.next_address_index.load(Ordering::Relaxed);
         let address = self.addresses.get(at % self.addresses.len().max(1));
         let address = address.map_or("", String::as_str);
-        let reached = self.connect_and_verify_identity(address).await;
+        let reached = self.connect_verified(address).await;
         if let Err(error) = &reached {
             tracing::debug!(%error, "a node was not found where it was looked for");
             let is_of_a_copy = match error {
@@ -187,15 +187,12 @@ impl LazyConnection {
         reached
     }
 
-    async fn connect_and_verify_identity(
-        &self,
-        address: &str,
-    ) -> Result<PeerConnection, OpenError> {
+    async fn connect_verified(&self, address: &str) -> Result<PeerConnection, OpenError> {
         let connection = self.connect(address).await?;
         let Some(addressee) = self.addressee else {
             return Ok(connection);
         };
-        let (hello, expected) = request_hello(&connection, address, self.roster.own).await?;
+        let (hello, known) = request_hello(&connection, address, self.roster.own).await?;
         let found = Identity {
             node: node_id(hello.node),
             directory: DirectoryId(*hello.directory.as_bytes()),
@@ -212,7 +209,7 @@ impl LazyConnection {
             let (host, _) = split_host_port(&address);
             hosts::break_connections(host, |it| it != connection.peer_ip());
         }
-        match self.roster.check_same_cluster(&address, &hello, &expected) {
+        match self.roster.check_same_cluster(&address, &hello, &known) {
             ClusterMatch::Foreign => Err(OpenError::Foreign { address }),
             ClusterMatch::OursUnlessTwinAt(twin)
                 if self.duplicate_of_this_node_runs_at(&twin, &hello).await =>
@@ -249,10 +246,10 @@ impl LazyConnection {
 async fn request_hello(
     connection: &PeerConnection,
     address: &str,
-    asker: Option<BrokerId>,
+    caller: Option<BrokerId>,
 ) -> Result<(Hello, KnownAddresses), OpenError> {
-    let asker = BrokerId::to_wire(asker).to_be_bytes();
-    let answer = call_private_api(connection, PrivateApi::Hello, &asker, HELLO_TIMEOUT).await;
+    let caller = BrokerId::to_wire(caller).to_be_bytes();
+    let answer = call_private_api(connection, PrivateApi::Hello, &caller, HELLO_TIMEOUT).await;
     let answer = answer.map_err(|source| OpenError::Silent {
         address: address.to_owned(),
         source,

@@ -31,7 +31,10 @@ use super::{PeerPoller, ThrottledWarning, WhoLeaves, broker_id, node_id, raft_me
 pub use orders::QuorumHandle;
 pub use registry::NodeRegistry;
 
-/// How often the membership task checks whether the quorum has a leader, and whether the membership needs a change.
+/// The name of this module's logger. Operators' settings refer to it, so it keeps the module's former path.
+const LOG_TARGET: &str = "ottla_quorum::keeper";
+
+/// How often the membership manager checks whether the quorum has a leader, and whether the membership needs a change.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// After this many consecutive checks without a leader, the node logs which voters are missing. A normal election takes far less time.
 const LEADERLESS_CHECKS_BEFORE_WARNING: u32 = 6;
@@ -43,7 +46,7 @@ const JOIN_REQUEST_TTL: Duration = Duration::from_secs(3);
 /// The state of the task that maintains the quorum's membership. The handlers of join requests and of voter changes share it.
 pub(super) struct MembershipManager {
     pub(super) raft: Raft,
-    pub(super) asking: PeerPoller,
+    pub(super) peer_poller: PeerPoller,
     leaving: WhoLeaves,
     /// Access to the node records in the metadata. `None` if the quorum runs without a controller, in which case only the nodes of
     /// `--peers` can be members.
@@ -52,21 +55,21 @@ pub(super) struct MembershipManager {
     wake: Notify,
     /// Serializes operators' requests. The lock is held while a change of the voters is checked and stored, and throughout a leadership
     /// transfer that an operator has requested.
-    operator_request_lock: tokio::sync::Mutex<()>,
+    order_lock: tokio::sync::Mutex<()>,
     admissions: Mutex<AdmissionState>,
 }
 
 #[derive(Default)]
 struct AdmissionState {
     /// The nodes that are waiting to be added to the quorum, each with the time of its last accepted request.
-    applicants: BTreeMap<NodeId, (Member, Instant)>,
+    joining_nodes: BTreeMap<NodeId, (Member, Instant)>,
     /// The controller-only nodes among a new cluster's initial nodes, each with the highest feature level that it supports.
     founders: BTreeMap<BrokerId, u16>,
     /// Rate-limits the warnings about peers that belong to another cluster, or to another recovery or restore of this cluster.
     foreign_peer_warning: ThrottledWarning,
 }
 
-/// The membership task's state for one Raft term in which this node is the leader.
+/// The membership manager's state for one Raft term in which this node is the leader.
 #[derive(Default)]
 struct LeaderState {
     /// The Raft term in which this node is the leader. The field is set only after a majority has confirmed the leadership, and this
@@ -79,18 +82,18 @@ struct LeaderState {
 impl MembershipManager {
     pub(super) fn new(
         raft: Raft,
-        asking: PeerPoller,
+        peer_poller: PeerPoller,
         leaving: WhoLeaves,
         registry: Option<NodeRegistry>,
     ) -> Arc<Self> {
         Arc::new(Self {
             raft,
-            asking,
+            peer_poller,
             leaving,
             registry,
             runtime: Handle::current(),
             wake: Notify::new(),
-            operator_request_lock: tokio::sync::Mutex::default(),
+            order_lock: tokio::sync::Mutex::default(),
             admissions: Mutex::default(),
         })
     }
@@ -99,7 +102,7 @@ impl MembershipManager {
         self.admissions.lock()
     }
 
-    /// The main loop of the membership task. It runs until the node stops.
+    /// The main loop of the membership manager. It runs until the node stops.
     pub(super) async fn run(self: Arc<Self>) {
         let (mut leaderless, mut leader_state) = (0_u32, LeaderState::default());
         let (mut leadership, me) = (self.raft.leadership(), self.raft.node());
@@ -160,6 +163,7 @@ impl MembershipManager {
         {
             Ok(()) => self.wake.notify_one(),
             Err(error) => tracing::warn!(
+                target: LOG_TARGET,
                 "a change of the quorum's members failed, and will be retried: {error}"
             ),
         }
@@ -176,11 +180,12 @@ impl MembershipManager {
                 let text = members::describe_next(&change, metrics);
                 let changed = self.raft.change_membership(change).await;
                 changed.map_err(|error| format!("{error} ({text})"))?;
-                tracing::info!("{text}");
+                tracing::info!(target: LOG_TARGET, "{text}");
                 let voters = self.raft.metrics().voters;
                 for node in &seating.dead {
                     if metrics.voters.contains_key(node) && !voters.contains_key(node) {
                         tracing::warn!(
+                            target: LOG_TARGET,
                             "node {node} has been silent for controller.quorum.replace.after.ms, and no longer votes"
                         );
                     }
@@ -189,8 +194,8 @@ impl MembershipManager {
             Step::Promise { from, to } => {
                 // Back off while an operator's request to change the voters is being stored. That request and this step could
                 // otherwise change the records of the same nodes at the same time.
-                let Ok(_no_order) = self.operator_request_lock.try_lock() else {
-                    tokio::time::sleep(orders::OPERATOR_REQUEST_POLL_INTERVAL).await;
+                let Ok(_no_order) = self.order_lock.try_lock() else {
+                    tokio::time::sleep(orders::ORDER_POLL_INTERVAL).await;
                     return Ok(());
                 };
                 let seats = [(from, Seat::Automatic), (to, Seat::Promised)].into_iter();
@@ -223,25 +228,25 @@ impl MembershipManager {
     /// - the nodes that recently asked to join;
     /// - the nodes of `--peers` that answer and belong to this quorum, unless they were added with `--join`.
     async fn poll_reachable_nodes(&self) -> Vec<Seen> {
-        let (asked, me) = (
-            self.asking.request_hellos().await,
-            self.asking.listener_state.hello(),
+        let (responses, me) = (
+            self.peer_poller.request_hellos().await,
+            self.peer_poller.listener_state.hello(),
         );
         let mut admissions = self.lock_admission_state();
-        let is_stranger = |asked: &&PeerResponse| {
-            asked
+        let is_stranger = |response: &&PeerResponse| {
+            response
                 .hello
                 .is_some_and(|it| it.cluster == me.cluster && it.quorum_id() != me.quorum_id())
         };
-        let is_of_other_cluster = |asked: &&PeerResponse| {
-            let theirs = asked.hello.and_then(|it| it.cluster);
+        let is_of_other_cluster = |response: &&PeerResponse| {
+            let theirs = response.hello.and_then(|it| it.cluster);
             theirs.is_some() && theirs != me.cluster
         };
-        if let Some(stranger) = asked.iter().find(is_stranger) {
+        if let Some(stranger) = responses.iter().find(is_stranger) {
             admissions
                 .foreign_peer_warning
                 .warn(incarnation_mismatch_message(&stranger.peer.address()));
-        } else if let Some(stranger) = asked.iter().find(is_of_other_cluster) {
+        } else if let Some(stranger) = responses.iter().find(is_of_other_cluster) {
             admissions.foreign_peer_warning.warn(format!(
                 "the node at {} belongs to another cluster than this one, although --peers names it. A node that starts once with \
                  an empty directory and without --peers creates a cluster of its own. If that happened, move its data directory \
@@ -249,7 +254,7 @@ impl MembershipManager {
                 stranger.peer.address()
             ));
         }
-        let listed = asked
+        let listed = responses
             .into_iter()
             .filter_map(|PeerResponse { peer, hello }| {
                 let hello = hello.filter(|hello| {
@@ -264,16 +269,16 @@ impl MembershipManager {
                 })
             });
         let mut seen: Vec<_> = listed.collect();
-        let own = self.asking.connections.roster().own_address();
+        let own = self.peer_poller.connections.roster().own_address();
         let own = own.map(|address| (node_id(me.node), raft_member(me.directory, address)));
         admissions
-            .applicants
+            .joining_nodes
             .retain(|_, (_, at)| at.elapsed() < JOIN_REQUEST_TTL);
-        let applicants = admissions
-            .applicants
+        let joining_nodes = admissions
+            .joining_nodes
             .iter()
             .map(|(node, (member, _))| (*node, member.clone()));
-        for (node, member) in own.into_iter().chain(applicants) {
+        for (node, member) in own.into_iter().chain(joining_nodes) {
             if seen.iter().all(|(other, _)| *other != node) {
                 seen.push((node, member));
             }
@@ -287,20 +292,20 @@ impl MembershipManager {
         let (mut seen, metrics, me) = (
             self.poll_reachable_nodes().await,
             self.raft.metrics(),
-            self.asking.listener_state.hello(),
+            self.peer_poller.listener_state.hello(),
         );
-        if metrics.voters.is_empty() && self.asking.peers.is_empty() {
+        if metrics.voters.is_empty() && self.peer_poller.peers.is_empty() {
             // This node is still joining, and `JoinClient::maintain_membership` already logs why it has not been admitted.
             return;
         }
-        let roster = self.asking.connections.roster();
+        let roster = self.peer_poller.connections.roster();
         for (node, voter) in metrics
             .voters
             .iter()
             .filter(|(_, voter)| !roster.is_configured_peer_address(&voter.address))
         {
             let hello = self
-                .asking
+                .peer_poller
                 .connections
                 .exchange_hellos(voter.address.clone(), &me)
                 .await;
@@ -320,6 +325,7 @@ impl MembershipManager {
                 .map(|(_, voter)| super::describe_dns_resolution(&voter.address))
                 .collect();
             tracing::warn!(
+                target: LOG_TARGET,
                 "{missing}{resolved}. If a majority of the voters is lost for good, see `ottla quorum recover --help`"
             );
         }
@@ -358,14 +364,14 @@ impl LeaderState {
 /// Logs each change of the quorum's leader.
 pub(super) async fn log_leader_changes(raft: Raft) {
     let mut leadership = raft.leadership();
-    let mut said = None;
+    let mut logged = None;
     loop {
         let now = *leadership.borrow_and_update();
         if let Some(leader) = now.leader
-            && said != Some((now.term, leader))
+            && logged != Some((now.term, leader))
         {
-            tracing::info!("node {leader} leads the quorum in term {}", now.term);
-            said = Some((now.term, leader));
+            tracing::info!(target: LOG_TARGET, "node {leader} leads the quorum in term {}", now.term);
+            logged = Some((now.term, leader));
         }
         if leadership.changed().await.is_err() {
             return;

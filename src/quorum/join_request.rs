@@ -1,4 +1,4 @@
-//! Encodes and decodes an *application*, a node's request to join the quorum, and the response to it. docs/formats/hello.md describes the
+//! Encodes and decodes a node's *join request* and the response to it. docs/formats/hello.md describes the
 //! layout.
 
 use ottla_metadata::node::{NodeRecord, Seat};
@@ -7,7 +7,7 @@ use ottla_wire::reader::Reader;
 use ottla_wire::writer::Writer;
 use uuid::Uuid;
 
-use super::hello::{Addresses, encoded_bytes_or_empty_on_error, read_addresses, write_addresses};
+use super::hello::{Addresses, encoded_bytes, read_addresses, write_addresses};
 
 /// A joining node's request to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,9 +52,9 @@ pub(super) enum Outcome {
     Elsewhere(String),
     /// The node that asked to join must retry later. The value explains the reason to the operator.
     Wait(String),
-    /// The leader refuses the applicant, because the applicant was decommissioned.
+    /// The leader refuses the joining node, because it was decommissioned.
     Decommissioned,
-    /// Another process is running with the applicant's node id. The value is a message for the operator. Older releases decode this as
+    /// Another process is running with the joining node's node id. The value is a message for the operator. Older releases decode this as
     /// `Wait`.
     Duplicate(String),
 }
@@ -68,16 +68,16 @@ impl JoinRequest {
                 writer.i8(1);
                 write_node_record(&mut writer, record);
             }
-            Self::Membership(applicant) => {
+            Self::Membership(joining_node) => {
                 writer.i8(2);
-                writer.i32(applicant.node.get());
-                writer.uuid(applicant.directory);
-                writer.uuid(applicant.quorum);
-                writer.string(&applicant.address);
-                write_node_record(&mut writer, &applicant.record);
+                writer.i32(joining_node.node.get());
+                writer.uuid(joining_node.directory);
+                writer.uuid(joining_node.quorum);
+                writer.string(&joining_node.address);
+                write_node_record(&mut writer, &joining_node.record);
             }
         }
-        encoded_bytes_or_empty_on_error(writer)
+        encoded_bytes(writer)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
@@ -140,7 +140,7 @@ impl JoinResponse {
         writer.i8(kind);
         writer.i64(number);
         writer.string(text);
-        encoded_bytes_or_empty_on_error(writer)
+        encoded_bytes(writer)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn the_encoding_matches_the_docs_and_allows_new_fields() {
         let node = BrokerId::from_wire(4).unwrap();
-        let application = JoinRequest::Membership(JoiningNode {
+        let request = JoinRequest::Membership(JoiningNode {
             node,
             directory: Uuid::from_bytes([0xd1; 16]),
             quorum: Uuid::from_bytes([0xc1; 16]),
@@ -184,12 +184,12 @@ mod tests {
             &record,
         ]
         .concat();
-        assert_eq!(application.encode(), bytes);
+        assert_eq!(request.encode(), bytes);
         assert!((0..bytes.len()).all(|cut| JoinRequest::decode(&bytes[..cut]).is_none()));
         bytes.push(7);
-        assert_eq!(JoinRequest::decode(&bytes), Some(application));
+        assert_eq!(JoinRequest::decode(&bytes), Some(request));
 
-        let ruling = JoinResponse {
+        let response = JoinResponse {
             cluster: Uuid::from_bytes([0xc1; 16]),
             incarnation: None,
             voters: Vec::new(),
@@ -203,7 +203,7 @@ mod tests {
             &[0, 0],
         ]
         .concat();
-        assert_eq!(ruling.encode(), bytes);
-        assert_eq!(JoinResponse::decode(&bytes), Some(ruling));
+        assert_eq!(response.encode(), bytes);
+        assert_eq!(JoinResponse::decode(&bytes), Some(response));
     }
 }

@@ -1,9 +1,9 @@
-//! The leader's side of joining. The leader checks a node's request to join (its *application*), stores the node's roles, and wakes the
-//! membership task, which adds the node.
+//! The leader's side of joining. The leader checks a node's join request, stores the node's roles, and wakes the
+//! membership manager, which adds the node.
 //!
-//! - The leader commits the node's roles to the metadata before it accepts the application. Thus no leader can make the node a voter
+//! - The leader commits the node's roles to the metadata before it accepts the join request. Thus no leader can make the node a voter
 //!   without knowing its roles.
-//! - An application from a new address is refused while another process with the same node id answers at the old address.
+//! - A join request from a new address is refused while another process with the same node id answers at the old address.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::MembershipManager;
 use super::registry::AlterNodesError;
-use crate::application::{JoinRequest, JoinResponse, JoiningNode, Outcome};
+use crate::join_request::{JoinRequest, JoinResponse, JoiningNode, Outcome};
 use crate::{broker_id, describe_dns_resolution, node_id, raft_member, split_host_port};
 
 impl From<AlterNodesError> for Outcome {
@@ -23,37 +23,37 @@ impl From<AlterNodesError> for Outcome {
 }
 
 impl MembershipManager {
-    /// Handles a node's encoded request to join the quorum (`application`). Returns the encoded response, or an empty vector after a
+    /// Handles a node's encoded request to join the quorum (`request`). Returns the encoded response, or an empty vector after a
     /// failure. The work runs on the quorum's runtime, which owns the connections to other nodes.
-    pub(crate) async fn answer(self: Arc<Self>, application: &[u8]) -> Vec<u8> {
-        let Some(application) = JoinRequest::decode(application) else {
+    pub(crate) async fn on_join_call(self: Arc<Self>, request: &[u8]) -> Vec<u8> {
+        let Some(request) = JoinRequest::decode(request) else {
             return Vec::new();
         };
         let runtime = self.runtime.clone();
-        let ruled =
-            runtime.spawn(async move { self.answer_application(application).await.encode() });
-        ruled.await.unwrap_or_default()
+        let response =
+            runtime.spawn(async move { self.answer_join_request(request).await.encode() });
+        response.await.unwrap_or_default()
     }
 
-    pub(crate) async fn answer_application(&self, application: JoinRequest) -> JoinResponse {
-        let (Ok(outcome) | Err(outcome)) = self.decide_join_request(application).await;
-        let me = self.asking.listener_state.hello();
+    pub(crate) async fn answer_join_request(&self, request: JoinRequest) -> JoinResponse {
+        let (Ok(outcome) | Err(outcome)) = self.decide_join_request(request).await;
+        let me = self.peer_poller.listener_state.hello();
         JoinResponse {
             cluster: me.cluster.unwrap_or_default(),
             incarnation: me.incarnation,
-            voters: self.asking.connections.roster().member_addresses(None),
+            voters: self.peer_poller.connections.roster().member_addresses(None),
             outcome,
         }
     }
 
-    async fn decide_join_request(&self, application: JoinRequest) -> Result<Outcome, Outcome> {
+    async fn decide_join_request(&self, request: JoinRequest) -> Result<Outcome, Outcome> {
         if self.raft.barrier().await.is_err() {
             let mut metrics = self.raft.metrics();
             let leader = metrics.leader.filter(|leader| *leader != metrics.node);
             let leader = leader.and_then(|leader| metrics.voters.remove(&leader));
             return Err(Outcome::Elsewhere(leader.unwrap_or_default().address));
         }
-        match application {
+        match request {
             JoinRequest::Cluster => {}
             JoinRequest::Id(record) => {
                 let members = self
@@ -62,7 +62,7 @@ impl MembershipManager {
                     .replicas
                     .into_keys()
                     .filter_map(broker_id);
-                let highest = members.fold(self.asking.listener_state.hello().node, Ord::max);
+                let highest = members.fold(self.peer_poller.listener_state.hello().node, Ord::max);
                 let reserved = self
                     .alter_nodes(AlterNodes::Reserve(highest, record))
                     .await?;
@@ -70,7 +70,7 @@ impl MembershipManager {
                     reserved.ok_or(AlterNodesError::Refused(NodeError::NoIdLeft))?,
                 ));
             }
-            JoinRequest::Membership(applicant) => self.check_and_admit_node(applicant).await?,
+            JoinRequest::Membership(joining_node) => self.admit_node(joining_node).await?,
         }
         let version = self
             .registry
@@ -79,9 +79,10 @@ impl MembershipManager {
         Ok(Outcome::Granted(version.unwrap_or_default()))
     }
 
-    async fn check_and_admit_node(&self, applicant: JoiningNode) -> Result<(), Outcome> {
-        let (id, node) = (applicant.node, node_id(applicant.node));
-        if Some(applicant.quorum) != self.asking.listener_state.hello().quorum_id() {
+    /// Checks the joining node, stores its record, and queues it to be added unless it is a member.
+    async fn admit_node(&self, joining_node: JoiningNode) -> Result<(), Outcome> {
+        let (id, node) = (joining_node.node, node_id(joining_node.node));
+        if Some(joining_node.quorum) != self.peer_poller.listener_state.hello().quorum_id() {
             return Err(Outcome::Wait("it belongs to another cluster".to_owned()));
         }
         let mut metrics = self.raft.metrics();
@@ -92,18 +93,18 @@ impl MembershipManager {
         if known.is_none() && (self.leaving)().members.contains(&node) {
             return Err(Outcome::Decommissioned);
         }
-        let wanted = raft_member(applicant.directory, applicant.address.clone());
+        let wanted = raft_member(joining_node.directory, joining_node.address.clone());
         let is_member = known.as_ref() == Some(&wanted);
         let answered = metrics.replicas.get(&node).and_then(|it| it.since_answer);
         if !is_member || answered.is_none_or(|since| since > super::JOIN_REQUEST_TTL) {
             let pending = self
                 .lock_admission_state()
-                .applicants
+                .joining_nodes
                 .get(&node)
                 .map(|(it, _)| it.clone());
             let others = known.into_iter().chain(pending).map(|it| it.address);
             match self
-                .check_node_is_reachable_and_unique(&applicant, others.collect())
+                .verify_joining_node(&joining_node, others.collect())
                 .await
             {
                 // Two processes claim this node id. The one that is asking now matches the stored membership, so the other is a copy
@@ -112,61 +113,61 @@ impl MembershipManager {
                 checked => checked?,
             }
         }
-        // Ask the controller to store the applicant's `NodeRecord`. It may refuse the node because of the cluster's feature level.
-        // Skip this step only if the stored record is already correct, and the applicant is a member or is in this leader's --peers.
+        // Ask the controller to store the joining node's `NodeRecord`. It may refuse the node because of the cluster's feature level.
+        // Skip this step only if the stored record is already correct, and the joining node is a member or is in this leader's --peers.
         let is_listed = self
-            .asking
+            .peer_poller
             .connections
             .roster()
-            .is_configured_peer_address(&applicant.address);
-        if !self.stored_record_matches(&applicant) || !(is_member || is_listed) {
+            .is_configured_peer_address(&joining_node.address);
+        if !self.stored_record_matches(&joining_node) || !(is_member || is_listed) {
             let described = self
-                .alter_nodes(AlterNodes::Describe(id, applicant.record.clone()))
+                .alter_nodes(AlterNodes::Describe(id, joining_node.record.clone()))
                 .await;
             if matches!(
                 described,
                 Err(AlterNodesError::Refused(NodeError::NotBegun))
-            ) && !applicant.record.is_broker
-                && !applicant.record.has_joined
+            ) && !joining_node.record.is_broker
+                && !joining_node.record.has_joined
             {
                 self.lock_admission_state()
                     .founders
-                    .insert(id, applicant.record.feature_max);
+                    .insert(id, joining_node.record.feature_max);
                 let founders = self.lock_admission_state().founders.clone();
                 self.alter_nodes(AlterNodes::Begin(founders)).await?;
             }
             described?;
         }
         if is_member {
-            self.lock_admission_state().applicants.remove(&node);
+            self.lock_admission_state().joining_nodes.remove(&node);
         } else {
             self.lock_admission_state()
-                .applicants
+                .joining_nodes
                 .insert(node, (wanted, Instant::now()));
             self.wake.notify_one();
         }
         Ok(())
     }
 
-    /// Checks that the applicant answers at the address that it gave, and that no second process with the same node id answers at any of
+    /// Checks that the joining node answers at the address that it gave, and that no second process with the same node id answers at any of
     /// the addresses in `others`.
-    async fn check_node_is_reachable_and_unique(
+    async fn verify_joining_node(
         &self,
-        applicant: &JoiningNode,
+        joining_node: &JoiningNode,
         others: Vec<String>,
     ) -> Result<(), Outcome> {
         let (id, address, me) = (
-            applicant.node,
-            &applicant.address,
-            self.asking.listener_state.hello(),
+            joining_node.node,
+            &joining_node.address,
+            self.peer_poller.listener_state.hello(),
         );
-        let ask = |address: &String| {
-            self.asking
+        let call_hello = |address: &String| {
+            self.peer_poller
                 .connections
                 .request_hello_and_addresses(address.clone())
         };
-        let problem = match ask(address).await {
-            Ok((hello, _)) if (hello.node, hello.directory) == (id, applicant.directory) => None,
+        let problem = match call_hello(address).await {
+            Ok((hello, _)) if (hello.node, hello.directory) == (id, joining_node.directory) => None,
             Ok((hello, _)) => Some(format!(
                 "another process answers there as node {}{}",
                 hello.node,
@@ -190,7 +191,7 @@ impl MembershipManager {
         for other in others.iter().filter(|other| *other != address) {
             // A node that answers at `other` with the same id is a duplicate, unless it reports `address` as its own address.
             // In that case it is the joining node itself, reached under a second host name.
-            if let Ok((hello, members)) = ask(other).await
+            if let Ok((hello, members)) = call_hello(other).await
                 && (hello.node, hello.quorum_id()) == (id, me.quorum_id())
                 && !members.contains(&(id, address.clone()))
             {

@@ -12,7 +12,7 @@ use ottla_raft::members::Seating;
 use ottla_raft::{Metrics, NodeId};
 
 use super::MembershipManager;
-use crate::application::JoiningNode;
+use crate::join_request::JoiningNode;
 use crate::node_id;
 
 /// Access to the node records: they are read from `metadata`, and changed through `controller`.
@@ -105,12 +105,12 @@ impl MembershipManager {
 
     /// Whether the `NodeRecord` that a joining node has sent matches the stored one. The `seat` field (whether the node should vote) is
     /// ignored, because a joining node does not send it.
-    pub(crate) fn stored_record_matches(&self, applicant: &JoiningNode) -> bool {
-        let seat = applicant.record.seat;
-        applicant.record
+    pub(crate) fn stored_record_matches(&self, joining_node: &JoiningNode) -> bool {
+        let seat = joining_node.record.seat;
+        joining_node.record
             == NodeRecord {
                 seat,
-                ..self.record(applicant.node)
+                ..self.record(joining_node.node)
             }
     }
 

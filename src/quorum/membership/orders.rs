@@ -20,12 +20,15 @@ use super::MembershipManager;
 use super::registry::AlterNodesError;
 use crate::broker_id;
 
+/// The name of this module's logger. Operators' settings refer to it, so it keeps the module's former path.
+const LOG_TARGET: &str = "ottla_quorum::keeper::orders";
+
 /// The polling interval while an operator's request to change the voters or the leader is in progress.
-pub(super) const OPERATOR_REQUEST_POLL_INTERVAL: Duration = Duration::from_millis(10);
-const OPERATOR_REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const ORDER_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const ORDER_TIMEOUT: Duration = Duration::from_secs(15);
 /// If an operator's request fails because a quorum member seems to be behind, it is retried for this long. To a new leader, even a healthy
 /// member seems to be behind until it has answered a Raft call, which it does within this time.
-const OPERATOR_REQUEST_RETRY_WINDOW: Duration = Duration::from_millis(600);
+const ORDER_RETRY_WINDOW: Duration = Duration::from_millis(600);
 
 /// The handle through which the rest of the node reads the quorum's status and requests changes of the voters or the leader.
 #[derive(Clone)]
@@ -47,14 +50,11 @@ impl QuorumView for QuorumHandle {
     }
 
     fn order(&self, order: Order) -> Pin<Box<dyn Future<Output = Result<(), OrderError>> + Send>> {
-        let keeper = self.0.clone();
+        let manager = self.0.clone();
         let done = self.0.runtime.spawn(async move {
-            timeout(
-                OPERATOR_REQUEST_TIMEOUT,
-                keeper.execute_operator_request(order),
-            )
-            .await
-            .ok()
+            timeout(ORDER_TIMEOUT, manager.execute_order(order))
+                .await
+                .ok()
         });
         Box::pin(async {
             done.await
@@ -74,9 +74,10 @@ impl QuorumHandle {
             return;
         };
         if self.0.raft.transfer(to).await.is_ok() {
-            tracing::info!("stopping: transferred the quorum's leadership to node {to}");
+            tracing::info!(target: LOG_TARGET, "stopping: transferred the quorum's leadership to node {to}");
         } else {
             tracing::info!(
+                target: LOG_TARGET,
                 "stopping: could not transfer the quorum's leadership to node {to}, so the voters will elect a leader"
             );
         }
@@ -84,8 +85,8 @@ impl QuorumHandle {
 }
 
 impl MembershipManager {
-    async fn execute_operator_request(&self, order: Order) -> Result<(), OrderError> {
-        let only_order = self.operator_request_lock.lock().await;
+    async fn execute_order(&self, order: Order) -> Result<(), OrderError> {
+        let only_order = self.order_lock.lock().await;
         let check = async || {
             self.raft
                 .barrier()
@@ -93,7 +94,7 @@ impl MembershipManager {
                 .map_err(|_| OrderError::NotLeader)?;
             order.check(&self.raft.metrics(), &self.voter_selection_input())
         };
-        let heard_by = Instant::now() + OPERATOR_REQUEST_RETRY_WINDOW;
+        let heard_by = Instant::now() + ORDER_RETRY_WINDOW;
         let node = loop {
             match check().await {
                 // Retry for a moment, because right after an election or another change, a healthy member can seem to be behind.
@@ -102,7 +103,7 @@ impl MembershipManager {
                     | OrderError::CostsMajority
                     | OrderError::NoSuccessor
                     | OrderError::InProgress,
-                ) if Instant::now() < heard_by => sleep(OPERATOR_REQUEST_POLL_INTERVAL).await,
+                ) if Instant::now() < heard_by => sleep(ORDER_POLL_INTERVAL).await,
                 checked => break checked?,
             }
         };
@@ -127,7 +128,7 @@ impl MembershipManager {
             if is_settled && metrics.voters.contains_key(&node) == (seat == Seat::Promised) {
                 return Ok(());
             }
-            sleep(OPERATOR_REQUEST_POLL_INTERVAL).await;
+            sleep(ORDER_POLL_INTERVAL).await;
         }
     }
 }
