@@ -12,7 +12,7 @@ use ottla_wire::records::Records;
 /// An answer that reports diverging logs also has the leader's high watermark. That value is
 /// dropped, because it is not valid for the follower's log (KAFKA-14704).
 pub fn said(frame: &Bytes, data: &PartitionData<'_>) -> Answer {
-    if let Some((epoch, end)) = diverging(data) {
+    if let Some((epoch, end)) = divergence_of(data) {
         return Answer::Diverged { epoch, end };
     }
     Answer::Records {
@@ -34,7 +34,7 @@ pub(super) fn state_of(data: &PartitionData<'_>) -> LeaderState {
     }
 }
 
-fn diverging(data: &PartitionData<'_>) -> Option<(LeaderEpoch, Offset)> {
+fn divergence_of(data: &PartitionData<'_>) -> Option<(LeaderEpoch, Offset)> {
     let epoch = LeaderEpoch::from_wire(data.diverging_epoch.epoch)?;
     Some((epoch, Offset::from_wire(data.diverging_epoch.end_offset)?))
 }

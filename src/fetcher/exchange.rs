@@ -65,11 +65,12 @@ pub(super) async fn connect(
 }
 
 /// Sends a fetch. The frame of the awaited answer still includes the response header.
-pub(super) async fn fetch(
+pub(super) async fn send_fetch(
     settings: &Settings,
     connection: &PeerConnection,
     broker_epoch: BrokerEpoch,
-    (ask, grant): (&Ask, Grant),
+    ask: &Ask,
+    grant: Grant,
 ) -> Result<Awaited, ExchangeError> {
     let request = FetchRequest {
         grant: FetchGrant {
@@ -163,7 +164,7 @@ fn fetch_request<'a>(
 
 /// Asks the leader for the start and the end of its local log. Returns `None` if the leader does
 /// not report both.
-pub(super) async fn bounds(
+pub(super) async fn request_bounds(
     settings: &Settings,
     connection: &PeerConnection,
     replica: &Replica,

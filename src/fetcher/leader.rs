@@ -36,7 +36,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_
 /// connection is replaced: a firewall may have forgotten it.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The pause before the task checks again whether this broker has registered.
-const UNREGISTERED: Duration = Duration::from_millis(20);
+const REGISTRATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 struct Leader {
     settings: Arc<Settings>,
@@ -54,7 +54,7 @@ struct Leader {
     /// because that happens with every answer.
     timer: Option<(MonoMillis, Pin<Box<Sleep>>)>,
     /// A second connection for the rare other requests, which would otherwise wait behind the fetches.
-    aside: Option<PeerConnection>,
+    side_connection: Option<PeerConnection>,
     backoff: Backoff,
     reporter: Reporter,
 }
@@ -75,15 +75,15 @@ pub(super) async fn run(
         partitions: Partitions::default(),
         gauge: Gauge::default(),
         timer: None,
-        aside: None,
+        side_connection: None,
         backoff: BACKOFF,
     };
     while !leader.is_ended {
-        let outcome = leader.round().await;
-        leader.aside = None;
+        let outcome = leader.run_round().await;
+        leader.side_connection = None;
         leader.partitions.reset();
         if let Err(error) = outcome {
-            leader.failed(&error).await;
+            leader.on_failure(&error).await;
         }
     }
 }
@@ -100,15 +100,15 @@ impl Settings {
 
 impl Leader {
     /// Waits until there is something to fetch, or uses one connection until it ends.
-    async fn round(&mut self) -> Result<(), ExchangeError> {
-        self.look();
+    async fn run_round(&mut self) -> Result<(), ExchangeError> {
+        self.apply_changes();
         if !self.partitions.is_ready() {
             self.reporter.clear();
             self.wait_for_change(self.partitions.next_look()).await;
             return Ok(());
         }
         if (self.settings.broker_epoch)().is_none() {
-            self.rest(UNREGISTERED).await;
+            self.wait_for_order(REGISTRATION_POLL_INTERVAL).await;
             return Ok(());
         }
         self.is_deserted = self.is_ended;
@@ -117,16 +117,16 @@ impl Leader {
     }
 
     /// Applies the queued orders, and examines the partitions that have changed.
-    fn look(&mut self) {
+    fn apply_changes(&mut self) {
         while let Ok(order) = self.orders.try_recv() {
-            self.take(Some(order));
+            self.on_order(Some(order));
         }
         let image = self.settings.metadata.load();
         let limit = self.settings.limit(&image);
         self.partitions.look(clock::mono(), limit);
     }
 
-    fn take(&mut self, order: Option<FetchOrder>) {
+    fn on_order(&mut self, order: Option<FetchOrder>) {
         match order {
             Some(FetchOrder::Follow {
                 replica,
@@ -158,16 +158,16 @@ impl Leader {
         });
         tokio::select! {
             biased;
-            order = self.orders.recv() => self.take(order),
+            order = self.orders.recv() => self.on_order(order),
             () = poll_fn(|task| self.partitions.poll_news(task.waker())) => {}
             () = is_up => self.timer = None,
         }
     }
 
     /// Waits until an order comes, or time is up.
-    async fn rest(&mut self, pause: Duration) {
+    async fn wait_for_order(&mut self, pause: Duration) {
         if let Ok(order) = tokio::time::timeout(pause, self.orders.recv()).await {
-            self.take(order);
+            self.on_order(order);
         }
     }
 
@@ -176,9 +176,9 @@ impl Leader {
         let settings = self.settings.clone();
         let (mut pipeline, mut heard_at) = (Pipeline::default(), clock::mono());
         let mut heard_bytes = connection.received_bytes();
-        let mut out: VecDeque<(Duration, Awaited)> = VecDeque::new();
+        let mut pending: VecDeque<(Duration, Awaited)> = VecDeque::new();
         loop {
-            self.look();
+            self.apply_changes();
             if self.is_deserted {
                 return Ok(());
             }
@@ -194,14 +194,14 @@ impl Leader {
                         return Ok(());
                     };
                     let sent_at = clock::uptime();
-                    let sending = exchange::fetch(&settings, connection, epoch, (&ask, grant));
+                    let sending = exchange::send_fetch(&settings, connection, epoch, &ask, grant);
                     let awaited = self.unless_deserted(sending).await.transpose()?;
-                    out.extend(awaited.map(|it| (sent_at, it)));
+                    pending.extend(awaited.map(|it| (sent_at, it)));
                     continue;
                 }
             }
             let next_look = self.partitions.next_look();
-            let Some((sent_at, awaited)) = out.front_mut() else {
+            let Some((sent_at, awaited)) = pending.front_mut() else {
                 self.wait_for_change(next_look).await;
                 continue;
             };
@@ -222,21 +222,21 @@ impl Leader {
                     if connection.received_bytes() > heard_bytes {
                         (heard_at, heard_bytes) = (clock::mono(), connection.received_bytes());
                     } else if deadline.is_some_and(|it| clock::mono() >= it) {
-                        return self.silent(&pipeline, patience);
+                        return self.on_silence(&pipeline, patience);
                     }
                     continue;
                 }
             };
-            if !self.answered(&mut pipeline, *sent_at, frame).await? {
+            if !self.on_response(&mut pipeline, *sent_at, frame).await? {
                 return Ok(());
             }
-            out.pop_front();
+            pending.pop_front();
             (heard_at, heard_bytes) = (clock::mono(), connection.received_bytes());
         }
     }
 
     /// Ends a silent connection. The leader counts as unreachable only if a new connection fails too.
-    fn silent(&self, pipeline: &Pipeline, after: Duration) -> Result<(), ExchangeError> {
+    fn on_silence(&self, pipeline: &Pipeline, after: Duration) -> Result<(), ExchangeError> {
         if !pipeline.is_settled() {
             return Err(PeerError::Timeout { after }.into());
         }
@@ -253,13 +253,13 @@ impl Leader {
             tokio::select! {
                 biased;
                 outcome = &mut work => return Some(outcome),
-                order = self.orders.recv() => self.take(order),
+                order = self.orders.recv() => self.on_order(order),
             }
         }
         None
     }
 
-    async fn failed(&mut self, error: &ExchangeError) {
+    async fn on_failure(&mut self, error: &ExchangeError) {
         tracing::debug!(leader = %self.id, %error, "could not fetch");
         let message = format!(
             "this broker cannot replicate from broker {}: {error}",
@@ -268,11 +268,11 @@ impl Leader {
         let problem = Problem::new(Code::LeaderUnreachable, message);
         self.reporter.raise(problem.affecting("broker", [self.id]));
         let pause = self.backoff.fail();
-        self.rest(pause).await;
+        self.wait_for_order(pause).await;
     }
 
     /// Processes the answer to the oldest fetch. Returns whether the connection is still usable.
-    async fn answered(
+    async fn on_response(
         &mut self,
         pipeline: &mut Pipeline,
         sent_at: Duration,
@@ -284,7 +284,7 @@ impl Leader {
         let mut reader = exchange::fetch_body(&frame)?;
         let response = FetchResponse::decode(&mut reader, ApiKey::Fetch.served().max)?;
         if response.error_code.is_error() {
-            self.refused(response.error_code).await;
+            self.on_refusal(response.error_code).await;
             return Ok(pipeline.refused(&mut self.partitions));
         }
         let held = u64::try_from(response.held_micros).map(Duration::from_micros);
@@ -308,7 +308,7 @@ impl Leader {
                     topic: id,
                     partition,
                 };
-                let answer = self.understand(&frame, key, data).await?;
+                let answer = self.interpret_answer(&frame, key, data).await?;
                 let (now, limit) = (clock::mono(), self.settings.limit(&image));
                 self.partitions.hear(now, limit, (key, data), answer);
             }
@@ -329,33 +329,33 @@ impl Leader {
 
     /// Handles an error for a whole fetch. Pauses unless the leader has only lost the session. The
     /// leader may not know this broker's registration yet, for example.
-    async fn refused(&mut self, code: ErrorCode) {
+    async fn on_refusal(&mut self, code: ErrorCode) {
         let is_lost = matches!(
             code,
             ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch
         );
         if !is_lost {
             tracing::debug!(leader = %self.id, ?code, "a fetch was refused");
-            self.rest(self.backoff.pause()).await;
+            self.wait_for_order(self.backoff.pause()).await;
         }
     }
 
     /// Converts the leader's answer about one partition into an `Answer` for its replica. Returns
     /// `None` if the answer is stale, or is an error that calls for a retry.
-    async fn understand(
+    async fn interpret_answer(
         &mut self,
         frame: &Bytes,
         key: ReplicaKey,
         data: &PartitionData<'_>,
     ) -> Result<Option<Answer>, ExchangeError> {
-        let (replica, asked) = (
+        let (replica, requested) = (
             self.partitions.replica(key),
-            self.partitions.answered(key, data),
+            self.partitions.answered_position(key, data),
         );
-        let Some((replica, asked)) = replica.zip(asked) else {
+        let Some((replica, requested)) = replica.zip(requested) else {
             return Ok(None);
         };
-        let shortcut = tiered::shortcut(&self.settings, key, asked);
+        let shortcut = tiered::shortcut(&self.settings, key, requested);
         if shortcut.is_none() && !data.error_code.is_error() {
             return Ok(Some(said(frame, data)));
         }
@@ -365,20 +365,21 @@ impl Leader {
             tracing::debug!(topic = %replica.topic(), partition = %key.partition, ?code, "not fetched");
             return Ok(None);
         }
-        let connection = match self.aside.take().filter(|it| !it.is_broken()) {
+        let connection = match self.side_connection.take().filter(|it| !it.is_broken()) {
             Some(open) => open,
             None => exchange::connect(&self.settings, self.id).await?,
         };
-        let connection = &*self.aside.insert(connection);
+        let connection = &*self.side_connection.insert(connection);
         if let Some(start) = shortcut {
-            return tiered::skip_to(&self.settings, connection, replica, asked, start).await;
+            return tiered::skip_to(&self.settings, connection, replica, requested, start).await;
         }
-        let bounds = exchange::bounds(&self.settings, connection, replica, key, asked).await?;
+        let bounds =
+            exchange::request_bounds(&self.settings, connection, replica, key, requested).await?;
         if let Some((start, _)) = bounds
-            && start > asked.offset
+            && start > requested.offset
             && (is_moved || replica.is_tiered())
         {
-            return tiered::skip_to(&self.settings, connection, replica, asked, start).await;
+            return tiered::skip_to(&self.settings, connection, replica, requested, start).await;
         }
         Ok(bounds.map(|(start, end)| Answer::OutOfRange { start, end }))
     }

@@ -45,7 +45,7 @@ use tokio::sync::mpsc;
 struct Settings {
     me: BrokerId,
     /// The settings that the node was started with.
-    fixed: ottla_config::StaticConfig,
+    static_config: ottla_config::StaticConfig,
     /// The listener over which brokers replicate.
     listener: String,
     security: ClientSecurity,
@@ -117,7 +117,7 @@ pub fn start_reporting(
         + (1 << 20);
     let settings = Settings {
         me: config.node_id,
-        fixed: config.values.clone(),
+        static_config: config.values.clone(),
         listener: config.inter_broker_listener.clone(),
         security,
         metadata,
@@ -136,7 +136,7 @@ pub fn start_reporting(
     let mut start = |orders, others: Vec<FetchOrders>| {
         let settings = settings.clone();
         runner.start("fetcher", Needs::Sockets, async move || {
-            deal(settings, orders, &others).await;
+            route_orders(settings, orders, &others).await;
         })
     };
     for _ in 1..replica.fetcher_count {
@@ -158,7 +158,7 @@ fn thread_of(key: ReplicaKey, count: usize) -> usize {
 /// Forwards each order to the partition's thread, if that thread is among `others`. Otherwise
 /// passes the order to this thread's task for the partition's leader. Returns when all senders of
 /// orders have been dropped.
-async fn deal(
+async fn route_orders(
     settings: Arc<Settings>,
     mut orders: mpsc::UnboundedReceiver<FetchOrder>,
     others: &[FetchOrders],

@@ -95,7 +95,7 @@ struct Stream {
 impl Stream {
     /// Updates the stream for the log's current end and acknowledged offset. Returns `None` if the
     /// stream has to end.
-    fn at(self, end: End, acknowledged: Offset) -> Option<Self> {
+    fn updated(self, end: End, acknowledged: Offset) -> Option<Self> {
         let unflushed_bytes = if acknowledged == self.acknowledged {
             self.unflushed_bytes
         } else {
@@ -110,7 +110,7 @@ impl Stream {
 }
 
 /// Whether a partition can be fetched, and from which position.
-enum Standing {
+enum FetchStatus {
     /// The log accepts records at this end. The position has no stream id yet, and is below the end
     /// during a flush.
     At(End, Position),
@@ -123,16 +123,16 @@ enum Standing {
 }
 
 impl Followed {
-    fn standing(&self) -> Standing {
+    fn fetch_status(&self) -> FetchStatus {
         match &**self.replica.view() {
             View::Followed(view) if view.leader_epoch == self.leader_epoch => {
                 let end = view.goes_on_at();
                 let (offset, last_epoch) = match view.flushing_from {
                     Some(flushed) => (flushed, view.log.epoch_at(flushed.saturating_sub(1))),
                     None if view.is_fetchable => end,
-                    None => return Standing::Busy,
+                    None => return FetchStatus::Busy,
                 };
-                Standing::At(
+                FetchStatus::At(
                     end,
                     Position {
                         stream_id: 0,
@@ -143,8 +143,8 @@ impl Followed {
                     },
                 )
             }
-            View::Closed => Standing::Closed,
-            View::Followed(_) | View::Led(_) | View::Refused(_) => Standing::Elsewhere,
+            View::Closed => FetchStatus::Closed,
+            View::Followed(_) | View::Led(_) | View::Refused(_) => FetchStatus::Elsewhere,
         }
     }
 }
@@ -215,7 +215,7 @@ impl Partitions {
             _watching: watching,
         };
         self.all.insert(key, followed);
-        self.look_at(now, key);
+        self.examine(now, key);
     }
 
     /// Stops fetching a partition.
@@ -250,30 +250,30 @@ impl Partitions {
             due.insert(key);
         }
         for key in due {
-            self.look_at(now, key);
+            self.examine(now, key);
         }
-        self.hold_back(now, limit);
+        self.pause_throttled(now, limit);
     }
 
-    fn look_at(&mut self, now: MonoMillis, key: ReplicaKey) {
+    fn examine(&mut self, now: MonoMillis, key: ReplicaKey) {
         let Some(followed) = self.all.get_mut(&key).filter(|it| !it.is_paused) else {
             return;
         };
-        let mut standing = followed.standing();
-        if matches!(standing, Standing::Closed) {
+        let mut status = followed.fetch_status();
+        if matches!(status, FetchStatus::Closed) {
             followed.replica.ask_open();
-            standing = followed.standing();
+            status = followed.fetch_status();
         }
         let stream = followed.stream.take();
-        let Standing::At(end, position) = standing else {
-            if matches!(standing, Standing::Closed) {
+        let FetchStatus::At(end, position) = status else {
+            if matches!(status, FetchStatus::Closed) {
                 // A failed attempt to open the log publishes no change, so a timer retries it.
                 self.set_timer(key, Some(now.saturating_add(OPEN_PAUSE)));
             }
             return self.session.want(key, None);
         };
         let is_flushing = position.offset < end.0;
-        let stream = match stream.and_then(|it| it.at(end, position.offset)) {
+        let stream = match stream.and_then(|it| it.updated(end, position.offset)) {
             Some(stream) if self.is_pipelined || !is_flushing => stream,
             _ if is_flushing => return self.session.want(key, None),
             _ => {
@@ -310,7 +310,7 @@ impl Partitions {
     }
 
     /// Pauses the throttled partitions that have not caught up, while the throttle admits no bytes.
-    fn hold_back(&mut self, now: MonoMillis, limit: Limit<'_>) {
+    fn pause_throttled(&mut self, now: MonoMillis, limit: Limit<'_>) {
         if !limit.throttle.is_set() {
             (self.throttled, self.throttled_by) = (BTreeSet::new(), None);
         }
@@ -418,28 +418,35 @@ impl Partitions {
     /// The position at which the leader's next answer should continue. Returns `None` if the stream
     /// of the last request has ended.
     pub fn asked(&self, key: ReplicaKey) -> Option<Position> {
-        let (stream, asked) = self.all.get(&key)?.stream.zip(self.session.asked(key))?;
+        let (stream, requested) = self.all.get(&key)?.stream.zip(self.session.asked(key))?;
         let (offset, last_epoch) = if self.is_pipelined {
             stream.end
         } else {
-            (asked.offset, asked.last_epoch)
+            (requested.offset, requested.last_epoch)
         };
-        (asked.stream_id == stream.id).then_some(Position {
+        (requested.stream_id == stream.id).then_some(Position {
             offset,
             last_epoch,
-            ..asked
+            ..requested
         })
     }
 
     /// The position that `data` answers, or `None` if `data` belongs to an earlier stream. Leaders
     /// of older releases send no stream id.
-    pub(super) fn answered(&self, key: ReplicaKey, data: &PartitionData<'_>) -> Option<Position> {
-        let asked = self.asked(key)?;
+    pub(super) fn answered_position(
+        &self,
+        key: ReplicaKey,
+        data: &PartitionData<'_>,
+    ) -> Option<Position> {
+        let requested = self.asked(key)?;
         if data.stream.id == 0 {
             return self.session.asked(key);
         }
         let offset = Offset::from_wire(data.stream.offset)?;
-        (data.stream.id == asked.stream_id).then_some(Position { offset, ..asked })
+        (data.stream.id == requested.stream_id).then_some(Position {
+            offset,
+            ..requested
+        })
     }
 
     /// Passes one partition's answer to its replica. `answer` is the interpretation of `data`, or
@@ -452,7 +459,9 @@ impl Partitions {
         answer: Option<Answer>,
     ) {
         self.omitted.remove(&key);
-        let (asked, Some(followed)) = (self.answered(key, data), self.all.get_mut(&key)) else {
+        let (requested, Some(followed)) =
+            (self.answered_position(key, data), self.all.get_mut(&key))
+        else {
             return;
         };
         let records = records_of(data);
@@ -460,10 +469,13 @@ impl Partitions {
             limit.throttle.passed(now, records.len() as u64);
             self.throttled.insert(key);
         }
-        let is_current =
-            |asked: &Position| followed.stream.is_some_and(|it| it.end.0 == asked.offset);
-        let Some((asked, stream)) = asked.filter(is_current).zip(followed.stream) else {
-            if asked.is_some() {
+        let is_current = |requested: &Position| {
+            followed
+                .stream
+                .is_some_and(|it| it.end.0 == requested.offset)
+        };
+        let Some((requested, stream)) = requested.filter(is_current).zip(followed.stream) else {
+            if requested.is_some() {
                 followed.stream = None;
             }
             let is_same_epoch = self
@@ -473,10 +485,10 @@ impl Partitions {
             if !self.is_pipelined && is_same_epoch && !data.error_code.is_error() {
                 self.unaligned.insert(key, state_of(data));
             }
-            return self.look_at(now, key);
+            return self.examine(now, key);
         };
         followed.stream = None;
-        let expected = end_after(asked.offset, records);
+        let expected = end_after(requested.offset, records);
         // A replica that has caught up is exempt from the throttle. The leader may be about to add
         // it to the ISR, and producers wait for it from then on.
         followed.has_caught_up = limit.throttle.is_set()
@@ -488,26 +500,26 @@ impl Partitions {
         };
         let continues = matches!(answer, Answer::Records { .. });
         followed.replica.leader_said(FromLeader {
-            leader_epoch: asked.leader_epoch,
-            offset: asked.offset,
+            leader_epoch: requested.leader_epoch,
+            offset: requested.offset,
             answer,
         });
-        if !data.error_code.is_error() && !followed.replica.is_aligned_in(asked.leader_epoch) {
+        if !data.error_code.is_error() && !followed.replica.is_aligned_in(requested.leader_epoch) {
             self.unaligned.insert(key, state_of(data));
         }
-        match followed.standing() {
-            Standing::At(end, _) if continues && end.0 == expected => {
+        match followed.fetch_status() {
+            FetchStatus::At(end, _) if continues && end.0 == expected => {
                 followed.stream = Some(Stream {
                     end,
                     unflushed_bytes: stream.unflushed_bytes + records.len(),
                     ..stream
                 });
             }
-            Standing::At(end, _) if end == stream.end => return self.back_off(now, key),
+            FetchStatus::At(end, _) if end == stream.end => return self.back_off(now, key),
             _ => {}
         }
         followed.backoff.reset();
-        self.look_at(now, key);
+        self.examine(now, key);
     }
 
     /// Pauses a partition, for longer after each consecutive failure.
@@ -525,16 +537,16 @@ impl Partitions {
             let Some(replica) = self.replica(key) else {
                 continue;
             };
-            let asked = self.asked(key);
-            if let Some(asked) = asked {
+            let requested = self.asked(key);
+            if let Some(requested) = requested {
                 let records = Bytes::new();
                 replica.leader_said(FromLeader {
-                    leader_epoch: asked.leader_epoch,
-                    offset: asked.offset,
+                    leader_epoch: requested.leader_epoch,
+                    offset: requested.offset,
                     answer: Answer::Records { records, state },
                 });
             }
-            if !asked.is_some_and(|asked| replica.is_aligned_in(asked.leader_epoch)) {
+            if !requested.is_some_and(|requested| replica.is_aligned_in(requested.leader_epoch)) {
                 self.unaligned.insert(key, state);
             }
         }
@@ -554,9 +566,12 @@ mod tests {
             acknowledged: Offset::ZERO,
             unflushed_bytes: UNFLUSHED_BYTES_MAX,
         };
-        assert!(stream.at(end, Offset::ZERO).is_none());
+        assert!(stream.updated(end, Offset::ZERO).is_none());
         assert_eq!(
-            stream.at(end, Offset::from(5_u32)).unwrap().unflushed_bytes,
+            stream
+                .updated(end, Offset::from(5_u32))
+                .unwrap()
+                .unflushed_bytes,
             0
         );
     }

@@ -39,7 +39,7 @@ pub struct Accepted {
 #[derive(Debug, Default)]
 pub struct Pipeline {
     /// The unanswered fetches, without their partitions.
-    out: VecDeque<Ask>,
+    pending: VecDeque<Ask>,
     /// The number of fetches in the last grant.
     granted_count: u32,
     /// Whether records have arrived since the last fetch was sent. They count against the leader's
@@ -57,7 +57,7 @@ impl Pipeline {
         } else {
             window
         };
-        let in_flight = u32::try_from(self.out.len()).unwrap_or(u32::MAX);
+        let in_flight = u32::try_from(self.pending.len()).unwrap_or(u32::MAX);
         let has_news = partitions.has_new_position();
         // Report a smaller window at once. Otherwise the leader would hold each surplus fetch for
         // its full wait time, and hear nothing from this follower meanwhile.
@@ -68,7 +68,7 @@ impl Pipeline {
             || self.must_confirm
             || has_shrunk
             || (has_news && in_flight < 2 * self.granted_count);
-        let ask = match self.out.back() {
+        let ask = match self.pending.back() {
             _ if !partitions.is_ready() => return Step::Wait,
             None => partitions.ask(),
             Some(last) if partitions.is_pipelined() && is_due => Ask {
@@ -83,7 +83,7 @@ impl Pipeline {
             }
             Some(_) => return Step::Wait,
         };
-        self.out.push_back(Ask {
+        self.pending.push_back(Ask {
             named: Vec::new(),
             forgotten: Vec::new(),
             ..ask
@@ -106,13 +106,13 @@ impl Pipeline {
 
     /// Whether a healthy leader will answer, even if this follower sends nothing more.
     pub fn expects_answer(&self) -> bool {
-        !self.out.is_empty() && !self.must_confirm
+        !self.pending.is_empty() && !self.must_confirm
     }
 
     /// Records the successful answer to the oldest fetch. Call [`Partitions::hear`] for each of its
     /// partitions, and then [`Partitions::end_answer`].
     pub fn accepted(&mut self, partitions: &mut Partitions, answer: Accepted) {
-        if let Some(ask) = self.out.pop_front() {
+        if let Some(ask) = self.pending.pop_front() {
             self.is_settled = ask.session_epoch != 0;
             partitions.set_pipelined(answer.takes_grants && answer.session_id != 0);
             partitions.begin_answer(&ask, answer.session_id);
@@ -124,8 +124,8 @@ impl Pipeline {
     /// still usable.
     #[must_use]
     pub fn refused(&mut self, partitions: &mut Partitions) -> bool {
-        self.out.pop_front();
-        let Some(next) = self.out.front() else {
+        self.pending.pop_front();
+        let Some(next) = self.pending.front() else {
             partitions.reset();
             return true;
         };

@@ -75,10 +75,10 @@ pub struct Session {
     /// Whether the leader has answered that it keeps no session.
     is_declined: bool,
     /// The positions of the last fetch.
-    asked: BTreeMap<ReplicaKey, Position>,
+    requested: BTreeMap<ReplicaKey, Position>,
     /// The positions that the next fetch names.
     named: BTreeMap<ReplicaKey, Position>,
-    /// The partitions of `asked` that the next fetch removes from the session.
+    /// The partitions of `requested` that the next fetch removes from the session.
     forgotten: BTreeSet<ReplicaKey>,
 }
 
@@ -93,13 +93,13 @@ impl Session {
     /// A partition that is removed and added again is named even at its old position, because it
     /// may have missed an answer.
     pub fn want(&mut self, key: ReplicaKey, position: Option<Position>) {
-        let asked = self.asked(key);
+        let requested = self.asked(key);
         let has_changed = self.named.remove(&key).is_some() || self.forgotten.remove(&key);
         match position {
-            Some(position) if has_changed || asked != Some(position) => {
+            Some(position) if has_changed || requested != Some(position) => {
                 self.named.insert(key, position);
             }
-            None if asked.is_some() => {
+            None if requested.is_some() => {
                 self.forgotten.insert(key);
             }
             _ => {}
@@ -107,7 +107,7 @@ impl Session {
     }
 
     pub fn asked(&self, key: ReplicaKey) -> Option<Position> {
-        self.asked.get(&key).copied()
+        self.requested.get(&key).copied()
     }
 
     pub(super) fn has_new_position(&self) -> bool {
@@ -116,20 +116,20 @@ impl Session {
 
     /// Whether the next fetch would ask for nothing.
     pub fn is_empty(&self) -> bool {
-        self.forgotten.len() == self.asked.len() && !self.has_new_position()
+        self.forgotten.len() == self.requested.len() && !self.has_new_position()
     }
 
     /// Builds the next fetch, and records its positions as sent.
     pub fn ask(&mut self) -> Ask {
         let mut named = Vec::from_iter(std::mem::take(&mut self.named));
         let mut forgotten = Vec::from_iter(std::mem::take(&mut self.forgotten));
-        self.asked.extend(named.iter().copied());
+        self.requested.extend(named.iter().copied());
         for key in &forgotten {
-            self.asked.remove(key);
+            self.requested.remove(key);
         }
         let is_full = self.epoch == 0;
         if is_full {
-            named = self.asked.iter().map(|(key, at)| (*key, *at)).collect();
+            named = self.requested.iter().map(|(key, at)| (*key, *at)).collect();
             forgotten.clear();
         }
         Ask {

@@ -20,18 +20,22 @@ use super::exchange::{ExchangeError, header};
 use super::{Position, Settings};
 
 /// The end of the remote log, if the follower's log is empty and `follower.fetch.last.tiered.offset.enable` lets it begin there.
-pub(super) fn shortcut(settings: &Settings, key: ReplicaKey, asked: Position) -> Option<Offset> {
-    if asked.offset != asked.log_start {
+pub(super) fn shortcut(
+    settings: &Settings,
+    key: ReplicaKey,
+    requested: Position,
+) -> Option<Offset> {
+    if requested.offset != requested.log_start {
         return None;
     }
     let image = settings.metadata.load();
     let end = Offset::from_wire(image.remote().log(key.topic, key.partition)?.end)
-        .filter(|end| *end > asked.offset)?;
+        .filter(|end| *end > requested.offset)?;
     let layers = Layers {
         topic: None,
         broker: image.broker_overrides(settings.me),
         cluster: image.cluster_overrides(),
-        fixed: &settings.fixed,
+        fixed: &settings.static_config,
     };
     LiveConfig::resolve(&layers)
         .remote
@@ -45,14 +49,14 @@ pub(super) async fn skip_to(
     settings: &Settings,
     connection: &PeerConnection,
     replica: &Replica,
-    asked: Position,
+    requested: Position,
     start: Offset,
 ) -> Result<Option<Answer>, ExchangeError> {
     let ReplicaKey { topic, partition } = replica.key();
     let request = ReadProducersRequest {
         topic_id: topic.uuid(),
         partition_index: partition.get(),
-        leader_epoch: asked.leader_epoch.get(),
+        leader_epoch: requested.leader_epoch.get(),
         below_offset: start.get(),
     };
     let (api, version) = (ApiKey::ReadProducers, ApiKey::ReadProducers.served().max);

@@ -16,7 +16,7 @@ const BYTES_MAX: u32 = 32 << 20;
 const PERIOD_MIN: Duration = Duration::from_millis(100);
 /// If all exchanges are slow for this long, the window shrinks to its minimum bytes for one period.
 /// That distinguishes a longer route from queueing delay.
-const DOUBT_AFTER: Duration = Duration::from_secs(10);
+const PROBE_AFTER: Duration = Duration::from_secs(10);
 /// The transfer time per byte of an answer that a busy machine can explain. It does not count as
 /// network latency.
 const TRANSFER_PER_BYTE: Duration = Duration::from_nanos(4);
@@ -124,7 +124,7 @@ impl Gauge {
         if is_explained || fastest <= self.round_trip * 3 / 2 {
             self.confirmed_at = now;
         }
-        self.is_probing = now > self.confirmed_at + DOUBT_AFTER;
+        self.is_probing = now > self.confirmed_at + PROBE_AFTER;
         (self.period_start, self.period_bytes) = (now, 0);
     }
 }
@@ -141,7 +141,7 @@ mod tests {
         gauge: Gauge,
         now: Duration,
         /// When each fetch was sent, and when its answer arrives.
-        out: VecDeque<(Duration, Duration)>,
+        pending: VecDeque<(Duration, Duration)>,
     }
 
     impl Link {
@@ -151,14 +151,14 @@ mod tests {
             let (half, mut count) = (self.now + Duration::from_secs(15), 0);
             while self.now < half + Duration::from_secs(15) {
                 let window = self.gauge.window();
-                while self.out.len()
+                while self.pending.len()
                     < window.fetch_count.min(window.bytes.div_ceil(1 << 20)) as usize
                 {
-                    let free_at = self.out.back().map_or(self.now, |it| it.1);
+                    let free_at = self.pending.back().map_or(self.now, |it| it.1);
                     let start = free_at.max(self.now + Duration::from_micros(round_trip_us));
-                    self.out.push_back((self.now, start + transfer));
+                    self.pending.push_back((self.now, start + transfer));
                 }
-                let (sent, arrival) = self.out.pop_front().unwrap();
+                let (sent, arrival) = self.pending.pop_front().unwrap();
                 self.now = arrival;
                 self.gauge
                     .note(arrival, arrival.saturating_sub(sent), 1 << 20);
