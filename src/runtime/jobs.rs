@@ -14,7 +14,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
-const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
+const START_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 
 type Work = Box<dyn FnOnce() -> LocalBoxFuture<'static, ()> + Send>;
 
@@ -52,8 +52,8 @@ impl Runner {
         needs: Needs,
         work: impl AsyncFnOnce() + Send + 'static,
     ) -> io::Result<Handle> {
-        let (runtime, thread) = self.start_thread(name, needs)?;
-        drop(thread.send(boxed(work)));
+        let (runtime, work_sender) = self.start_thread(name, needs)?;
+        drop(work_sender.send(boxed(work)));
         Ok(runtime)
     }
 
@@ -65,9 +65,9 @@ impl Runner {
         work: impl AsyncFnOnce() + Send + 'static,
     ) {
         let reporter = self.problems.reporter();
-        let (_, thread) =
+        let (_, work_sender) =
             until_started(reporter, name, async || self.start_thread(name, needs)).await;
-        drop(thread.send(boxed(work)));
+        drop(work_sender.send(boxed(work)));
         std::future::pending::<()>().await;
     }
 
@@ -93,10 +93,11 @@ impl Runner {
         }
         let runtime = builder.enable_time().build()?;
         let (handle, mut reporter) = (runtime.handle().clone(), self.problems.reporter());
-        let ((stop, mut stopped), (give, given)) = (oneshot::channel(), oneshot::channel::<Work>());
+        let ((stop, mut stopped), (work_sender, work_receiver)) =
+            (oneshot::channel(), oneshot::channel::<Work>());
         let run = move || {
             LocalSet::new().block_on(&runtime, async {
-                let Ok(work) = given.await else { return };
+                let Ok(work) = work_receiver.await else { return };
                 tokio::select! {
                     biased;
                     _ = &mut stopped => return,
@@ -110,7 +111,7 @@ impl Runner {
             .spawn(run)?;
         self.stops.push(stop);
         self.threads.push((name, thread));
-        Ok((handle, give))
+        Ok((handle, work_sender))
     }
 }
 
@@ -120,7 +121,7 @@ pub async fn until_started<T>(
     name: &str,
     mut start: impl AsyncFnMut() -> io::Result<T>,
 ) -> T {
-    let mut backoff = RETRY;
+    let mut backoff = START_BACKOFF;
     loop {
         match start().await {
             Ok(started) => return started,
