@@ -21,7 +21,7 @@ use super::status::Gathered;
 
 /// The assumed maximum duration of a transaction. It covers the default
 /// `transaction.max.timeout.ms` plus the clock skew between two clusters.
-const TRANSACTIONS_LAST: Duration = Duration::from_mins(20);
+const TRANSACTION_DURATION_MAX: Duration = Duration::from_mins(20);
 
 /// Returns the producers whose transactions a promotion at `endings` may split. A transaction that
 /// has ended in one partition may be missing entirely from another, unless it ended before
@@ -33,7 +33,7 @@ pub(super) fn split_transactions(
     endings: &Endings,
     complete_at: Option<WallMillis>,
 ) -> Vec<SplitTransaction> {
-    let since = complete_at.map(|it| it.saturating_sub(TRANSACTIONS_LAST).as_millis());
+    let since = complete_at.map(|it| it.saturating_sub(TRANSACTION_DURATION_MAX).as_millis());
     let mut found = BTreeMap::<i64, SplitTransaction>::new();
     for (name, ending) in endings {
         for open in &ending.aborted {

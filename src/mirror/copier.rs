@@ -27,7 +27,7 @@ use super::feed::{self, Feed};
 use super::lane::{Assignment, Lane, Route};
 use super::local::topics_of;
 use super::progress::{Fork, Rules};
-use super::settings::tombstones_last;
+use super::settings::tombstone_retention;
 use super::source::Source;
 use super::task;
 use super::topics::is_same_topic;
@@ -103,7 +103,7 @@ impl Copier {
                 let config = config
                     .get_or_insert_with(|| apply::topic_config(broker.here(), image, topic.id()));
                 let rules = Rules {
-                    tombstones_last: config.cleanup.compact.then_some(config.delete_retention),
+                    tombstone_retention: config.cleanup.compact.then_some(config.delete_retention),
                     allows_missed_deletes: mirror.options.allow_missed_deletes,
                     is_standby: image.mirrors().is_standby(name),
                     fork: state.reversal.as_ref().and_then(|it| Fork::of(it, index)),
@@ -192,9 +192,9 @@ impl Router {
                 Some(answer) => {
                     let progress = &mut lane.state().progress;
                     if let Ok(settings) = answer {
-                        progress.source_tombstones_last = tombstones_last(settings);
+                        progress.source_tombstone_retention = tombstone_retention(settings);
                     }
-                    progress.source_asked_at = Some(clock::wall());
+                    progress.retention_requested_at = Some(clock::wall());
                 }
                 None if lane.is_active() && lane.route().is_none() => continue,
                 None => {}

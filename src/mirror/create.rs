@@ -36,7 +36,7 @@ pub(super) enum Direction {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Wish {
+pub(super) struct CreateFlags {
     pub(super) direction: Direction,
     pub(super) is_standby: bool,
     pub(super) dry_run: bool,
@@ -80,13 +80,13 @@ pub(super) async fn create(
     local: &Local,
     name: &str,
     mut mirror: Mirror,
-    wish: Wish,
+    flags: CreateFlags,
 ) -> Result<Receipt> {
-    let Wish {
+    let CreateFlags {
         direction,
         is_standby,
         dry_run,
-    } = wish;
+    } = flags;
     ensure!(
         check_name(name).is_ok(),
         "the name of a mirror must consist of up to 249 letters, digits, dots, dashes and underscores"
@@ -100,11 +100,11 @@ pub(super) async fn create(
         mirror.secret = old.secret.clone();
     }
     let mut sync = Syncer::ordinary(local, name, &mirror)?;
-    let metadata = meet(&mut sync, &mut mirror, is_standby).await?;
+    let metadata = identify_source(&mut sync, &mut mirror, is_standby).await?;
     if is_standby && !is_reversal {
         sync.check_direction()?;
     }
-    sync.begin_with_passwords(is_reversal);
+    sync.init_passwords(is_reversal);
     if !is_reversal {
         check_named(&mirror.options.topics, &metadata)?;
     }
@@ -125,7 +125,10 @@ pub(super) async fn create(
     let described = sync.source.settings(&wanted).await?;
     let access = sync.source.access(&mirror.options).await?;
     let rights = sync.read_rights(access).await?;
-    let (groups, mut group_settings) = (sync.groups(false).await?, group_settings::Settings::new());
+    let (groups, mut group_settings) = (
+        sync.read_groups(false).await?,
+        group_settings::Settings::new(),
+    );
     if let Some(groups) = &groups {
         groups.check(
             &partitions
@@ -200,7 +203,11 @@ pub(super) async fn create(
 
 /// Identifies the source cluster, and checks that this cluster may follow it. Returns the source's
 /// topics.
-async fn meet(sync: &mut Syncer<'_>, mirror: &mut Mirror, is_standby: bool) -> Result<Metadata> {
+async fn identify_source(
+    sync: &mut Syncer<'_>,
+    mirror: &mut Mirror,
+    is_standby: bool,
+) -> Result<Metadata> {
     let identified = sync.source.client.identified_metadata(Topics::All).await;
     let (cluster_id, mut metadata) = identified.map_err(explained)?;
     ensure!(

@@ -123,7 +123,7 @@ impl Syncer<'_> {
 
     /// Initialises the password fingerprints of a new mirror. A reversal starts with those of the
     /// promoted mirror, so that a switch does not make two different passwords look equal.
-    pub(super) fn begin_with_passwords(&mut self, is_reversal: bool) {
+    pub(super) fn init_passwords(&mut self, is_reversal: bool) {
         let image = self.local.image();
         let own_id = self.local.broker.cluster_id(&image);
         let inventory = self.inventory.as_ref().filter(|_| is_reversal);

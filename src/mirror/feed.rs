@@ -77,12 +77,12 @@ impl Feed {
         }
     }
 
-    pub(super) fn look_at(&self, key: ReplicaKey) {
-        self.look_again(key);
+    pub(super) fn notify_changed(&self, key: ReplicaKey) {
+        self.mark_changed(key);
         self.wake.notify_one();
     }
 
-    fn look_again(&self, key: ReplicaKey) {
+    fn mark_changed(&self, key: ReplicaKey) {
         self.changed.borrow_mut().insert(key);
     }
 }
@@ -95,7 +95,7 @@ pub(super) async fn run(
     link: Link,
     rate: Option<u64>,
 ) {
-    let mut task = Task {
+    let mut task = FeedTask {
         copier,
         feed,
         source,
@@ -112,7 +112,7 @@ pub(super) async fn run(
             task.session.reset();
             task.size.reset();
             for lane in task.copier.lanes() {
-                if task.own(lane.replica.key()).is_some() {
+                if task.routed_lane(lane.replica.key()).is_some() {
                     lane.wait(error.to_string());
                 }
             }
@@ -129,7 +129,7 @@ struct Names {
     by_id: BTreeMap<Uuid, TopicId>,
 }
 
-struct Task {
+struct FeedTask {
     copier: Rc<Copier>,
     feed: Rc<Feed>,
     source: Source,
@@ -144,9 +144,9 @@ struct Task {
     wait: Backoff,
 }
 
-impl Task {
+impl FeedTask {
     /// Returns the partition's lane and route, if the partition is routed to this feed.
-    fn own(&self, key: ReplicaKey) -> Option<(Rc<Lane>, Route)> {
+    fn routed_lane(&self, key: ReplicaKey) -> Option<(Rc<Lane>, Route)> {
         let lane = self.copier.lane(key)?;
         let route = lane.route().filter(|it| Rc::ptr_eq(&it.feed, &self.feed))?;
         Some((lane, route))
@@ -156,7 +156,7 @@ impl Task {
         self.notice_closed_link().await;
         let mut comparing = Vec::new();
         for key in self.feed.changed.take() {
-            let lane = self.own(key).map(|(lane, _)| lane);
+            let lane = self.routed_lane(key).map(|(lane, _)| lane);
             if lane
                 .as_ref()
                 .is_some_and(|it| it.stage() == Stage::Comparing)
@@ -205,7 +205,7 @@ impl Task {
         }
         self.was_connected = false;
         for lane in self.copier.lanes() {
-            if let Some((_, route)) = self.own(lane.replica.key()) {
+            if let Some((_, route)) = self.routed_lane(lane.replica.key()) {
                 lane.set_route(Some(route));
             }
         }
@@ -214,7 +214,7 @@ impl Task {
     /// Performs any step that the partition needs before its next fetch. Returns the position to
     /// fetch from, or `None` if the partition cannot be fetched now.
     async fn prepare(&mut self, key: ReplicaKey) -> Option<Position> {
-        let Some((lane, route)) = self.own(key) else {
+        let Some((lane, route)) = self.routed_lane(key) else {
             self.copier.unrouted.notify_one();
             return None;
         };
@@ -223,14 +223,14 @@ impl Task {
             .filter(|(_, log)| !lane.state().awaits_followers(log));
         let Some((led, log)) = ready.filter(|(_, log)| !lane.awaits_store(log)) else {
             lane.set_watched(false);
-            self.feed.look_again(key);
+            self.feed.mark_changed(key);
             return None;
         };
         let verdict = lane.state().progress.before_fetch(&log);
         if verdict != Ok(None) {
             lane.set_watched(false);
-            self.feed.look_again(key);
-            lane.obey(&log, verdict).await;
+            self.feed.mark_changed(key);
+            lane.carry_out(&log, verdict).await;
             return None;
         }
         let is_older = log.last_epoch > Some(route.leader_epoch);
@@ -252,14 +252,14 @@ impl Task {
             } else {
                 // Keep the fetch's wait short, because the source holds a fetch for which it has no
                 // records.
-                self.feed.look_again(key);
+                self.feed.mark_changed(key);
             }
         }
         let source_start = lane.state().progress.source_start;
         if source_start > log.start {
             // The local log start follows the source's only as far as the local high watermark.
             lane.record_start(&log, source_start.min(log.high_watermark));
-            self.feed.look_again(key);
+            self.feed.mark_changed(key);
         }
         let name = lane.replica.topic();
         self.names
@@ -331,12 +331,12 @@ impl Task {
                 let key = ReplicaKey { topic, partition };
                 silent.remove(&key);
                 fed.extend((!records_of(data).is_empty()).then_some(key));
-                self.feed.look_again(key);
-                match (self.own(key), data.error_code) {
+                self.feed.mark_changed(key);
+                match (self.routed_lane(key), data.error_code) {
                     (None, _) => {}
                     (Some(_), ErrorCode::None) => {
                         pause = pause.max(
-                            self.hear(key, sent_at, answer.frame(), data)
+                            self.on_partition_data(key, sent_at, answer.frame(), data)
                                 .await
                                 .unwrap_or_default(),
                         );
@@ -352,14 +352,14 @@ impl Task {
         // A source that is enforcing a quota returns an empty response, even if it has records.
         let throttle = Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0));
         for key in silent {
-            let Some((lane, _)) = self.own(key) else {
+            let Some((lane, _)) = self.routed_lane(key) else {
                 continue;
             };
             if !throttle.is_zero() {
-                self.feed.look_again(key);
+                self.feed.mark_changed(key);
             } else if !lane.state().has_agreed() {
                 lane.state().epochs_agree();
-                self.feed.look_again(key);
+                self.feed.mark_changed(key);
             } else if lane.state().progress.source_end().is_some() {
                 lane.set_watched(true);
             } else {
@@ -402,7 +402,7 @@ impl Task {
         if !starved.is_empty() && self.size.note_starved(size) {
             for key in starved {
                 self.session.want(key, None);
-                self.feed.look_again(key);
+                self.feed.mark_changed(key);
             }
         }
     }
@@ -425,15 +425,15 @@ impl Task {
 
     /// Processes the response for one partition. Returns how long to pause before the next write to
     /// the disk.
-    async fn hear(
+    async fn on_partition_data(
         &mut self,
         key: ReplicaKey,
         sent_at: WallMillis,
         frame: &Bytes,
         data: &PartitionData<'_>,
     ) -> Option<Duration> {
-        let ((lane, route), asked) = self.own(key).zip(self.session.asked(key))?;
-        let Some((led, log)) = lane.led().filter(|(_, log)| log.end == asked.offset) else {
+        let ((lane, route), requested) = self.routed_lane(key).zip(self.session.asked(key))?;
+        let Some((led, log)) = lane.led().filter(|(_, log)| log.end == requested.offset) else {
             // The offsets in this response are discarded, and the source repeats them only in a new
             // session.
             lane.set_watched(false);
@@ -456,7 +456,7 @@ impl Task {
                 progress.source_start = progress.source_start.max(state.log_start);
                 progress.saw_start(Offset::from_wire(data.log_start_offset), &log);
                 progress.saw(sent_at, state.high_watermark, &log);
-                progress.on_records(clock::wall(), &log, records, asked.leader_epoch)
+                progress.on_records(clock::wall(), &log, records, requested.leader_epoch)
             }
             Answer::Diverged { epoch, end } => {
                 lane.set_watched(false);
@@ -470,14 +470,14 @@ impl Task {
                 link: &self.link,
                 replica: &lane.replica,
                 topic_id: route.topic_id,
-                leader_epoch: asked.leader_epoch,
+                leader_epoch: requested.leader_epoch,
             };
             if !lane.admits(&source, sent_at, &log, records).await {
                 return None;
             }
         }
         let has_step = matches!(verdict, Ok(Some(_)));
-        if lane.obey(&log, verdict).await {
+        if lane.carry_out(&log, verdict).await {
             self.wait.reset();
         } else if has_step {
             // The log's files are not ready. Pause, because the source would resend the same
@@ -492,25 +492,25 @@ impl Task {
     async fn find_starts(&mut self, lanes: &[Rc<Lane>]) -> Result<()> {
         let names: Vec<_> = lanes.iter().map(|it| it.name()).collect();
         let (ends, _) = self.source.offsets(&names, At::Latest).await;
-        let (starts, asked) = self.source.offsets(&names, At::Earliest).await;
+        let (starts, result) = self.source.offsets(&names, At::Earliest).await;
         for (lane, name) in lanes.iter().zip(&names) {
             let key = lane.replica.key();
-            let asked = self.own(key).and_then(|_| self.session.asked(key));
+            let requested = self.routed_lane(key).and_then(|_| self.session.asked(key));
             let led = lane
                 .led()
-                .filter(|(_, log)| asked.is_some_and(|it| it.offset == log.end));
+                .filter(|(_, log)| requested.is_some_and(|it| it.offset == log.end));
             let [start, end] = [&starts, &ends].map(|all| all.get(name).copied());
             match (led, start.zip(end)) {
                 // Check the range, because Kafka also returns this error while it cannot find a
                 // tiered segment.
                 (Some((_, log)), Some((start, end))) if !(start..end).contains(&log.end) => {
                     let verdict = lane.state().progress.on_out_of_range(&log, start);
-                    lane.obey(&log, verdict).await;
+                    lane.carry_out(&log, verdict).await;
                 }
                 _ => lane.wait(refusal(ErrorCode::OffsetOutOfRange)),
             }
         }
-        asked
+        result
     }
 
     /// The fetch size limit for a partition. It is minimal for a lane that is still connecting,

@@ -70,7 +70,7 @@ pub(super) async fn compare_epochs(
                 .collect_tree(),
         )
         .await?;
-        epochs.retain(|key, asked| {
+        epochs.retain(|key, requested| {
             let Some((there, end)) = there.get(key).zip(shared.get_mut(key)) else {
                 return false;
             };
@@ -83,7 +83,7 @@ pub(super) async fn compare_epochs(
                 return false;
             };
             *end = here.1.min(*end);
-            here.0 < there.0.min(std::mem::replace(asked, here.0))
+            here.0 < there.0.min(std::mem::replace(requested, here.0))
         });
     }
     Ok(())
@@ -196,7 +196,7 @@ async fn batches_at(
                 let mut replies = Replies::new();
                 for (leader, probes) in by_leader {
                     let link = client.broker(leader)?;
-                    replies.extend(probe::ask(&link, &probes).await?);
+                    replies.extend(probe::send(&link, &probes).await?);
                 }
                 replies.retain(|key, it| {
                     open.contains_key(key) && !matches!(it, Reply::Nothing { .. })

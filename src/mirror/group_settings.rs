@@ -79,7 +79,7 @@ fn local_settings(image: &MetadataImage) -> Settings {
 }
 
 /// The group settings that were read from the source.
-struct Told {
+struct SourceSettings {
     settings: Settings,
     /// A message for each setting or set of groups that cannot be copied.
     omissions: Vec<String>,
@@ -90,15 +90,15 @@ impl Syncer<'_> {
     pub(super) async fn read_group_settings(&mut self, groups: &Groups) -> Result<Settings> {
         let is_standby = groups::is_exact(self);
         let following = self.following_group_settings(is_standby);
-        let told = self.ask_for_group_settings(groups, following).await?;
-        self.omit(is_standby, told.omissions);
-        Ok(told.settings)
+        let source = self.request_group_settings(groups, following).await?;
+        self.report_omissions(is_standby, source.omissions);
+        Ok(source.settings)
     }
 
     /// One line for each local setting that a standby would delete or overwrite.
     pub(super) async fn replaced_group_settings(&mut self, groups: &Groups) -> Result<Vec<String>> {
         let own = local_settings(&self.local.image());
-        let source = self.ask_for_group_settings(groups, own.clone()).await?;
+        let source = self.request_group_settings(groups, own.clone()).await?;
         Ok(changes(&own, &source.settings))
     }
 
@@ -114,7 +114,7 @@ impl Syncer<'_> {
 
     /// Reports the omissions: as differences for a standby, which has to be exact, and otherwise as
     /// notes.
-    fn omit(&mut self, is_standby: bool, omissions: Vec<String>) {
+    fn report_omissions(&mut self, is_standby: bool, omissions: Vec<String>) {
         if is_standby {
             self.status.differences.extend(omissions);
         } else {
@@ -123,11 +123,11 @@ impl Syncer<'_> {
     }
 
     /// A group that the source does not describe keeps its `following` settings.
-    async fn ask_for_group_settings(
+    async fn request_group_settings(
         &mut self,
         groups: &Groups,
         following: Settings,
-    ) -> Result<Told> {
+    ) -> Result<SourceSettings> {
         let mut omissions = Vec::new();
         let mut names: BTreeSet<_> = groups
             .with_settings()
@@ -201,7 +201,7 @@ impl Syncer<'_> {
         let kept = following.into_iter();
         settings.extend(kept.filter(|((group, _), _)| hidden.contains(group)));
         self.confirm_origin().await?;
-        Ok(Told {
+        Ok(SourceSettings {
             settings,
             omissions,
         })
@@ -245,7 +245,7 @@ impl Syncer<'_> {
             };
             let obstacle = match judge::judge(facts) {
                 Verdict::Equal => None,
-                Verdict::Follow => self.set_group_setting(&place, there).await?,
+                Verdict::Follow => self.set_group_setting(group, key, there).await?,
                 Verdict::Keep(reason) => Some(reason.to_string()),
             };
             match (obstacle, there) {
@@ -265,7 +265,7 @@ impl Syncer<'_> {
                 }
             }
         }
-        self.omit(is_standby, omissions);
+        self.report_omissions(is_standby, omissions);
         if self.is_dry_run {
             return Ok(());
         }
@@ -276,11 +276,12 @@ impl Syncer<'_> {
             .await
     }
 
-    /// Sets or deletes a local group setting. Returns the reason if this cluster rejects the
+    /// Sets or deletes a local group setting. Returns the reason if this cluster refuses the
     /// change.
     async fn set_group_setting(
         &self,
-        (group, key): &(String, String),
+        group: &str,
+        key: &str,
         value: Option<&String>,
     ) -> Result<Option<String>> {
         // The operation 0 sets a value, and 1 deletes it.

@@ -26,7 +26,7 @@ use position::{Group, Kind};
 
 pub(super) use following::{Memory, follow};
 pub(super) use position::Bounds;
-pub(super) use switching::{name_unconfirmed, renew, rewind};
+pub(super) use switching::{renew, rewind, unconfirmed_warning};
 
 /// Why offsets are copied.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -145,7 +145,7 @@ impl Groups {
             it.is_about(bounds) && !(may_be_own && self.is_empty())
         });
         for (name, group) in unlisted {
-            let found = requests::ask(source, &name, group.kind).await;
+            let found = requests::read_positions(source, &name, group.kind).await;
             let offsets = found.map_err(explained)?.filter(|it| !it.is_empty());
             if offsets.is_some() {
                 let group = Group {

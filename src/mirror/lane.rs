@@ -2,7 +2,7 @@
 //! to the log, and reports the partition's state.
 
 mod state;
-mod tier;
+mod tiering;
 mod transactions;
 
 pub(super) use state::{Assignment, Stage};
@@ -43,7 +43,7 @@ pub(super) struct Lane {
     pub(super) replica: Arc<Replica>,
     state: RefCell<State>,
     route: RefCell<Option<Route>>,
-    tier: RefCell<tier::Tier>,
+    tiering_calls: RefCell<tiering::TieringCalls>,
 }
 
 impl Lane {
@@ -54,7 +54,7 @@ impl Lane {
             replica,
             state: RefCell::new(state),
             route: RefCell::default(),
-            tier: RefCell::default(),
+            tiering_calls: RefCell::default(),
         }
     }
 
@@ -81,7 +81,7 @@ impl Lane {
 
     /// Applies the current metadata to the lane.
     pub(super) fn follow(&self, assignment: Assignment, rules: Rules, config: &TopicConfig) {
-        self.tier.borrow_mut().configure(config);
+        self.tiering_calls.borrow_mut().configure(config);
         let must_leave = self.state().follow(assignment, rules);
         if must_leave {
             self.set_route(None);
@@ -102,10 +102,10 @@ impl Lane {
     }
 
     pub(super) fn set_route(&self, route: Option<Route>) {
-        self.note_silence();
+        self.note_unchanged_offsets();
         self.state().disconnect();
         for route in self.route.replace(route.clone()).into_iter().chain(route) {
-            route.feed.look_at(self.replica.key());
+            route.feed.notify_changed(self.replica.key());
         }
     }
 
@@ -136,13 +136,13 @@ impl Lane {
     }
 
     pub(super) fn set_watched(&self, is_watched: bool) {
-        self.note_silence();
+        self.note_unchanged_offsets();
         self.state().set_watched(is_watched);
     }
 
     /// A fetch session omits idle partitions from its responses, so the last response confirms that
     /// the source's start and end offsets are unchanged.
-    fn note_silence(&self) {
+    fn note_unchanged_offsets(&self) {
         if self.stage() != Stage::Watched {
             return;
         }
@@ -197,7 +197,7 @@ impl Lane {
     }
 
     /// Carries out a verdict about `log`. Returns whether the log has changed.
-    pub(super) async fn obey(&self, log: &Log, verdict: Verdict) -> bool {
+    pub(super) async fn carry_out(&self, log: &Log, verdict: Verdict) -> bool {
         let Some(step) = verdict.map_err(|reason| self.stop(reason)).ok().flatten() else {
             return false;
         };
@@ -221,7 +221,7 @@ impl Lane {
         match (&taken, step) {
             (Ok(()), Step::Append(records)) => {
                 self.state().appended(clock::wall(), log, records.len());
-                self.tier.borrow_mut().appended(records.len());
+                self.tiering_calls.borrow_mut().appended(records.len());
             }
             (Ok(()), Step::StartAt(start)) if start > log.end && log.end > Offset::ZERO => {
                 self.state().missed = Some((log.end, start.saturating_sub(1)));
@@ -247,7 +247,7 @@ impl Lane {
     }
 
     fn report_now(&self) -> PartitionReport {
-        self.note_silence();
+        self.note_unchanged_offsets();
         let led = self.led();
         let seen = self.observed(led.as_ref());
         let leader_epoch = self.leader_epoch();
@@ -291,7 +291,7 @@ impl Lane {
             seen.is_damaged = led.log.is_suspect() || led.log.holes().next().is_some();
             seen.store_fault = self.store_fault(log);
             seen.missing = self.missing(led, log);
-            if self.is_ahead_of_uploads(&self.tier.borrow(), log) {
+            if self.is_ahead_of_uploads(&self.tiering_calls.borrow(), log) {
                 seen.held_back_until = Some(now);
             }
         }

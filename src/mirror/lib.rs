@@ -17,6 +17,7 @@ mod copier;
 mod create;
 mod defaults;
 mod differences;
+mod donor;
 mod feed;
 mod fetch_size;
 mod fork;
@@ -27,7 +28,6 @@ mod history;
 mod lane;
 mod last_batch;
 mod late_writes;
-mod lending;
 mod local;
 mod orders;
 mod origin;
@@ -156,7 +156,7 @@ impl Mirrors {
             local: self.local,
             running: RefCell::default(),
             orphaned: RefCell::default(),
-            followed: Cell::default(),
+            followed_version: Cell::default(),
             described: Notify::new(),
         });
         let serve = async {
@@ -193,7 +193,7 @@ impl Mirrors {
                 }
             }
         };
-        tokio::join!(serve, follow, lending::run(agent.local.broker.clone()));
+        tokio::join!(serve, follow, donor::run(agent.local.broker.clone()));
     }
 }
 
@@ -203,7 +203,7 @@ struct Agent {
     running: RefCell<BTreeMap<Arc<str>, Running>>,
     orphaned: RefCell<BTreeMap<Arc<str>, Orphaned>>,
     /// The metadata version that the replicas had applied when `running` was last updated.
-    followed: Cell<ImageVersion>,
+    followed_version: Cell<ImageVersion>,
     /// Notified when this broker is asked about its mirrors, so that its list of problems does not lag behind `mirror status`.
     described: Notify,
     late_writes: RefCell<late_writes::Ranges>,
@@ -250,7 +250,7 @@ impl Agent {
     /// Starts and stops tasks to match the current metadata.
     fn follow(&self) {
         let applied = *self.local.broker.applied.borrow();
-        if self.followed.replace(applied) == applied {
+        if self.followed_version.replace(applied) == applied {
             return;
         }
         let (image, mut all) = (self.local.image(), self.running.borrow_mut());
@@ -391,7 +391,7 @@ impl Agent {
                     )?,
                     Scope::Incarnation => serde_json::to_vec(&self.local.incarnation)?,
                     Scope::Position => {
-                        serde_json::to_vec(&site::drawn_position(&self.local).await)?
+                        serde_json::to_vec(&site::position_with_incarnation(&self.local).await)?
                     }
                     scope => serde_json::to_vec(&self.reports(name.as_deref(), scope).await)?,
                 }

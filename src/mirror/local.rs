@@ -31,7 +31,7 @@ const REQUEST_WITHIN: Duration = Duration::from_secs(30);
 /// The longest time that an unresponsive broker can delay a status.
 const REPORT_WITHIN: Duration = Duration::from_secs(5);
 
-/// The controller has rejected a change, and has applied no part of it.
+/// The controller has refused a change, and has applied no part of it.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Refused(String);
@@ -40,7 +40,7 @@ pub(super) struct Refused(String);
 pub(super) struct Local {
     pub(super) broker: Arc<Broker>,
     pub(super) incarnation: String,
-    pub(super) verified_source: SharedSource,
+    pub(super) shared_source: SharedSource,
     carriers: Carriers,
     /// Separate connections for reports. Responses arrive in order, so a slow write would delay a
     /// report on a shared connection.
@@ -56,7 +56,7 @@ impl Local {
         Self {
             broker,
             incarnation,
-            verified_source: SharedSource::default(),
+            shared_source: SharedSource::default(),
             carriers: carriers(),
             report_carriers: carriers(),
         }
@@ -184,20 +184,20 @@ impl Local {
     /// of a broker that does not answer.
     pub(super) async fn gather(&self, name: Option<&str>, scope: Scope) -> Result<Gathered> {
         let mut client = relay::node_client(&self.broker, &self.report_carriers, REPORT_WITHIN);
-        let mut asking = JoinSet::new();
+        let mut requests = JoinSet::new();
         for id in client.metadata(Topics::NONE).await?.brokers.into_keys() {
             let link = client.broker(id)?;
             let request = DescribeMirrorsRequest {
                 name: name.map(|it| it.to_owned().into()),
                 scope: scope as i8,
             };
-            asking.spawn_local(async move {
+            requests.spawn_local(async move {
                 let answer = link.call(&request).await.ok()?;
                 from_json::<Vec<BrokerReport>>(&answer.decode().ok()?.mirrors).ok()
             });
         }
         Ok(Gathered::of(
-            asking.join_all().await.into_iter().flatten().flatten(),
+            requests.join_all().await.into_iter().flatten().flatten(),
         ))
     }
 }

@@ -10,7 +10,7 @@ use ottla_metadata::mirror::{
 };
 
 use super::contradiction::{Contradiction, NEW_SOURCE};
-use super::create::{self, Direction, Wish};
+use super::create::{self, CreateFlags, Direction};
 use super::freeze::NotYet;
 use super::local::{Local, edited, find, topics_of};
 use super::origin;
@@ -64,13 +64,13 @@ pub(super) async fn carry_out(
                 (true, false) => Direction::Reverse,
                 (true, true) => Direction::ReverseLater,
             };
-            let wish = Wish {
+            let flags = CreateFlags {
                 direction,
                 is_standby,
                 dry_run,
             };
             let mirror = create::new_mirror(options, secret, paused);
-            let created = Box::pin(create::create(local, name, mirror, wish)).await;
+            let created = Box::pin(create::create(local, name, mirror, flags)).await;
             return if direction == Direction::ReverseLater {
                 created.or_else(NotYet::into_receipt)
             } else {

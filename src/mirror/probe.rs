@@ -34,7 +34,7 @@ pub(super) struct Probe {
 pub(super) type Replies = BTreeMap<TopicPartition, Reply>;
 
 /// A partition has no reply if a quota has kept the leader from reading it.
-pub(super) async fn ask(link: &Link, probes: &[Probe]) -> Result<Replies, ClientError> {
+pub(super) async fn send(link: &Link, probes: &[Probe]) -> Result<Replies, ClientError> {
     let request = request(probes);
     let mut replies = Replies::new();
     for _ in 0..ATTEMPTS_MAX {

@@ -70,7 +70,7 @@ impl Fork {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Rules {
     /// `delete.retention.ms`, if the topic is compacted.
-    pub(super) tombstones_last: Option<Duration>,
+    pub(super) tombstone_retention: Option<Duration>,
     pub(super) allows_missed_deletes: bool,
     pub(super) is_standby: bool,
     pub(super) fork: Option<Fork>,
@@ -92,10 +92,10 @@ pub(super) struct Progress {
     /// The range from the source's log start to the local one, both observed at the same moment.
     starts: Option<Range<Offset>>,
     /// The source's own `delete.retention.ms` when fetching last began. The local setting may be from before a pause.
-    pub(super) source_tombstones_last: Option<Duration>,
+    pub(super) source_tombstone_retention: Option<Duration>,
     /// When the mirror last requested that setting, even if the source did not return it. Before
     /// this time, the source may have had a value that the mirror never saw.
-    pub(super) source_asked_at: Option<WallMillis>,
+    pub(super) retention_requested_at: Option<WallMillis>,
     latest: Option<Sighting>,
     /// The oldest sighting that the local log has not reached.
     goal: Option<Sighting>,
@@ -187,7 +187,7 @@ impl Progress {
     }
 
     pub(super) fn is_compacted(&self) -> bool {
-        self.rules.tombstones_last.is_some() || self.source_tombstones_last.is_some()
+        self.rules.tombstone_retention.is_some() || self.source_tombstone_retention.is_some()
     }
 
     fn reached(&mut self, log: &Log) {
@@ -236,11 +236,14 @@ impl Progress {
     /// Whether the topic is compacted, and `delete.retention.ms` may have elapsed after the time
     /// `since`.
     pub(super) fn may_have_expired(&self, since: Option<WallMillis>, now: WallMillis) -> bool {
-        let lasting = [self.rules.tombstones_last, self.source_tombstones_last];
-        lasting
+        let retentions = [
+            self.rules.tombstone_retention,
+            self.source_tombstone_retention,
+        ];
+        retentions
             .into_iter()
             .flatten()
-            .any(|lasting| since.is_none_or(|since| since.saturating_add(lasting) < now))
+            .any(|retention| since.is_none_or(|since| since.saturating_add(retention) < now))
     }
 
     /// Whether both this batch's arrival at the source and its delete horizon lie between
@@ -339,7 +342,7 @@ impl Progress {
             ));
         }
         // Each replica compacts by itself, so the leader's log says nothing about what the others have removed.
-        if self.rules.tombstones_last.is_some() && from > log.start {
+        if self.rules.tombstone_retention.is_some() && from > log.start {
             return Err(format!(
                 "the records from offset {from} on never reached the source, and compaction may have removed older values in their favour: \
                  delete the local topic to copy it again"

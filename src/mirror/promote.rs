@@ -37,7 +37,7 @@ use super::{aborts, history, topics};
 use verdicts::{Candidate, Motion};
 
 /// The source's end offsets must stay unchanged for this many checks, one second apart.
-const LOOKS: u32 = 3;
+const STEADY_CHECKS: u32 = 3;
 
 struct Attempt<'a> {
     local: &'a Local,
@@ -95,14 +95,14 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
         attempt.set_phase(&Phase::Following).await?;
     }
     sync.check_origin(&mut metadata).await?;
-    sync.access(&metadata).await?;
+    sync.sync_access(&metadata).await?;
     // Discard the notes so far, because the ACLs are copied again at the end and produce the same
     // notes.
     sync.status = SyncStatus {
         synced_at_ms: Some(clock::wall().as_millis()),
         ..SyncStatus::default()
     };
-    sync.topics(&metadata, topics).await?;
+    sync.sync_topics(&metadata, topics).await?;
     sync.check()?;
     let attempt = Attempt::new(local, name, topics)?;
     if dry_run && sync.is_standby {
@@ -110,13 +110,13 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
     }
     let ends = attempt.steady_ends(&mut sync).await?;
     let gathered = local.gather(Some(name), Scope::Producers).await?;
-    sync.starts(&gathered).await?;
+    sync.sync_starts(&gathered).await?;
     sync.store_missed(&gathered).await?;
     Gaps::of(&attempt.statuses(&gathered, &sync.status), &sync.status).check()?;
     let endings = attempt.preview(&gathered)?;
     check_ends(&endings, &ends)?;
     if dry_run {
-        sync.access(&metadata).await?;
+        sync.sync_access(&metadata).await?;
         copy_offsets(
             &mut sync,
             &ends
@@ -130,7 +130,7 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
     }
     let promoted = async {
         let (bounds, endings) = attempt.freeze().await?;
-        sync.access(&metadata).await?;
+        sync.sync_access(&metadata).await?;
         copy_offsets(&mut sync, &bounds)
             .await
             .map_err(|error| NotYet(format!("{error:#}")))?;
@@ -139,7 +139,7 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
         attempt.check_frozen(&mut sync).await?;
         attempt.store(&endings).await
     };
-    attempt.or_thaw(promoted.await).await?;
+    attempt.thaw_on_error(promoted.await).await?;
     sync.note_writable_source();
     attempt.finish(topics, sync.status).await
 }
@@ -199,7 +199,7 @@ async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -
             .notes
             .push("the mirror has not copied the offsets or settings of any group".to_owned());
     } else if !known.sync.offsets_confirmed {
-        let unconfirmed = groups::name_unconfirmed(local, &attempt.names).await;
+        let unconfirmed = groups::unconfirmed_warning(local, &attempt.names).await;
         status.differences.extend(unconfirmed);
     }
     if known.options.copy_groups {
@@ -240,7 +240,7 @@ async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -
         .into(),
         Err(error) => error,
     });
-    let (endings, split_transactions) = attempt.or_thaw(promoted).await?;
+    let (endings, split_transactions) = attempt.thaw_on_error(promoted).await?;
     let outcome = if dry_run {
         receipt(receipts(endings), status)
     } else {
@@ -307,7 +307,7 @@ impl<'a> Attempt<'a> {
     async fn steady_ends(&self, sync: &mut Syncer<'_>) -> Result<Offsets> {
         let mut ends = self.source_ends(sync).await?;
         let mut moves = Vec::new();
-        for _ in 0..LOOKS {
+        for _ in 0..STEADY_CHECKS {
             sleep(Duration::from_secs(1)).await;
             let before = std::mem::replace(&mut ends, self.source_ends(sync).await?);
             moves.push(named(
@@ -340,7 +340,7 @@ impl<'a> Attempt<'a> {
             .local
             .gather(Some(self.mirror), Scope::Producers)
             .await?;
-        sync.starts(&gathered).await?;
+        sync.sync_starts(&gathered).await?;
         sync.store_missed(&gathered).await?;
         let mut topics = self.statuses(&gathered, &sync.status);
         for topic in &mut topics {
@@ -354,8 +354,8 @@ impl<'a> Attempt<'a> {
         if !open.is_empty() {
             sync.status.notes.push(format!("a transaction is open in {open}: a switch waits for it, and nobody can write meanwhile"));
         }
-        sync.access(metadata).await?;
-        if let Some(groups) = sync.groups(false).await? {
+        sync.sync_access(metadata).await?;
+        if let Some(groups) = sync.read_groups(false).await? {
             let image = self.local.image();
             let topics = topics_of(&image, self.mirror).into_values();
             groups.check(
@@ -431,7 +431,7 @@ impl<'a> Attempt<'a> {
         settle(self.local, self.mirror, &self.frozen).await
     }
 
-    async fn or_thaw<T>(&self, result: Result<T>) -> Result<T> {
+    async fn thaw_on_error<T>(&self, result: Result<T>) -> Result<T> {
         if result.is_err() {
             let thawed = thaw(self.local, self.mirror, &self.frozen).await;
             thawed.context("the promotion has failed, and the topics stay frozen until you run it again or run `ottla mirror resume`")?;
@@ -480,7 +480,7 @@ impl<'a> Attempt<'a> {
     async fn finish(&self, chosen: &[String], status: SyncStatus) -> Result<Receipt> {
         aborts::finish(self.local, self.mirror, Duration::ZERO).await?;
         let deadline = Instant::now() + SETTLE_WITHIN;
-        // Wait for all leaders, because one that has not applied the promotion would reject a
+        // Wait for all leaders, because one that has not applied the promotion would refuse a
         // producer with a non-retriable error.
         while self
             .local
@@ -517,7 +517,7 @@ fn receipts(endings: Endings) -> Vec<TopicReceipt> {
 }
 
 async fn copy_offsets(sync: &mut Syncer<'_>, bounds: &Bounds) -> Result<()> {
-    let Some(mut groups) = sync.groups(true).await? else {
+    let Some(mut groups) = sync.read_groups(true).await? else {
         return Ok(());
     };
     groups

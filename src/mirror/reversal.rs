@@ -28,7 +28,7 @@ use super::sync::Syncer;
 use super::topics::is_same_topic;
 use super::{freeze, groups, history};
 use facts::{Pair, Survey};
-use judge::{Aftermath, Counterpart, Fate, Pairing, Tail};
+use judge::{Counterpart, CutProgress, Fate, Pairing, Tail};
 
 /// The phase of a topic between the start of its reversal and the cut.
 pub(super) const REVERSING: Phase = Phase::Frozen(0);
@@ -265,10 +265,10 @@ impl Plan {
         // Ignore errors: the source may be gone permanently, and the sync also detects a missing
         // start.
         let early_there = sync.retained_at_source(&starts).await.unwrap_or_default();
-        let has_tiers = topics_of(&image, name)
+        let has_tiered_topics = topics_of(&image, name)
             .values()
             .any(|(it, _)| image.is_tiered(it.id()));
-        let copies = if has_tiers {
+        let copies = if has_tiered_topics {
             self.read_copies(&mut sync).await.unwrap_or_default()
         } else {
             BTreeMap::new()
@@ -326,7 +326,7 @@ pub(super) async fn forget_finished(local: &Local, name: &str, gathered: &Gather
                 return;
             }
             let partitions = topic.partitions().zip(gathered.about(topic)).map(
-                |((_, partition), (_, report))| Aftermath {
+                |((_, partition), (_, report))| CutProgress {
                     is_cut: report.is_some_and(|it| it.is_past_reversal),
                     replicas: partition.replicas.len(),
                     in_sync: partition.isr.len(),

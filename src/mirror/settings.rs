@@ -49,7 +49,7 @@ pub(super) fn value<'s>(settings: &'s [Setting], key: &str) -> Option<&'s String
 }
 
 /// `delete.retention.ms`, if these settings make a topic compacted.
-pub(super) fn tombstones_last(settings: &[Setting]) -> Option<Duration> {
+pub(super) fn tombstone_retention(settings: &[Setting]) -> Option<Duration> {
     let millis = value(settings, topic_keys::DELETE_RETENTION_MS.key.name)?
         .parse()
         .ok()?;
@@ -209,7 +209,7 @@ impl Target<'_> {
     }
 
     /// Lowers a local retention that exceeds the total retention, because the controller would
-    /// reject it. The value -2 makes the local retention equal to the total one.
+    /// refuse it. The value -2 makes the local retention equal to the total one.
     fn fit_local_retention(&self, overrides: &mut Overrides) {
         for total in [
             topic_keys::RETENTION_MS.key.name,

@@ -77,7 +77,7 @@ pub(super) fn inventory(
 
 /// Returns the position, and first creates the cluster's random incarnation if it has none. Only mirrors and this module's orders ask
 /// for the position, so commands that only read cause no write.
-pub(super) async fn drawn_position(local: &Local) -> SourcePosition {
+pub(super) async fn position_with_incarnation(local: &Local) -> SourcePosition {
     let image = local.image();
     if image.mirrors().site().incarnation.is_none() && image.supports(Feature::Standby) {
         let draw = |_: &MetadataImage, site: &mut Site| {
@@ -116,7 +116,7 @@ pub(super) async fn set_read_only(local: &Local, is_on: bool) -> Result<()> {
         Ok(())
     };
     edit(local, &set).await?;
-    applied_everywhere(local).await
+    await_all_brokers(local).await
 }
 
 pub(super) async fn export_users(local: &Local, to: Option<&str>) -> Result<()> {
@@ -144,7 +144,7 @@ pub(super) async fn export_users(local: &Local, to: Option<&str>) -> Result<()> 
         Ok(())
     };
     edit(local, &set).await?;
-    applied_everywhere(local).await
+    await_all_brokers(local).await
 }
 
 async fn edit(
@@ -177,7 +177,7 @@ async fn edit(
 const NOT_APPLIED: &str = "the change is stored, but a broker has not applied it yet: run `ottla cluster health`, and try again";
 
 /// Returns once every live broker has reached this broker's metadata version.
-async fn applied_everywhere(local: &Local) -> Result<()> {
+async fn await_all_brokers(local: &Local) -> Result<()> {
     let version = local.image().version().0;
     let deadline = Instant::now() + APPLY_WITHIN;
     while !oldest_version(local).await.is_ok_and(|it| it >= version) {

@@ -102,11 +102,11 @@ impl Source {
             return (Offsets::new(), Ok(()));
         }
         let partitions: Vec<_> = partitions.iter().map(TopicPartition::to_wire).collect();
-        let asked = self
+        let response = self
             .client
             .offsets_now(&partitions, at, Isolation::ReadUncommitted)
             .await;
-        let offsets = asked
+        let offsets = response
             .answers
             .into_iter()
             .filter_map(|((topic, index), found)| {
@@ -115,7 +115,9 @@ impl Source {
             });
         (
             offsets.collect_tree(),
-            asked.failure.map_or(Ok(()), |error| Err(explained(error))),
+            response
+                .failure
+                .map_or(Ok(()), |error| Err(explained(error))),
         )
     }
 

@@ -74,7 +74,7 @@ pub(super) fn source_retention(described: &Described, topic: &str) -> Option<Dur
 impl Syncer<'_> {
     /// Reports the partitions that lack only expired records. Copies a topic again once it has
     /// lacked unexpired records for ten minutes.
-    pub(super) async fn starts(&mut self, gathered: &Gathered) -> Result<()> {
+    pub(super) async fn sync_starts(&mut self, gathered: &Gathered) -> Result<()> {
         let image = self.local.image();
         let topics = topics_of(&image, self.name);
         let mut starts = Offsets::new();

@@ -245,7 +245,7 @@ impl<'a> Syncer<'a> {
         if state == MirrorState::Running {
             check_resumable(&local.image(), self.name)?;
             self.await_lanes(&metadata).await?;
-            let access = self.access(&metadata).await;
+            let access = self.sync_access(&metadata).await;
             // If the ACLs could not be copied, sync only the existing topics. A new topic must not
             // exist before its Denies do.
             let known: Vec<_> = topics_of(&local.image(), self.name)
@@ -254,13 +254,13 @@ impl<'a> Syncer<'a> {
                 .map(str::to_owned)
                 .collect();
             if access.is_ok() || !known.is_empty() {
-                let topics = self.topics(&metadata, &known).await;
+                let topics = self.sync_topics(&metadata, &known).await;
                 self.note(topics);
             }
             self.note(
                 access.map_err(|error| anyhow!("{error:#}; no new topic is copied until then")),
             );
-            let starts = self.starts(&gathered).await;
+            let starts = self.sync_starts(&gathered).await;
             self.note(starts);
             for topic in gathered.topics(&local.image(), self.name, &self.status) {
                 let lacking = topic.partitions.iter().filter(|it| !it.missing.is_empty());
@@ -268,7 +268,7 @@ impl<'a> Syncer<'a> {
                     .lacking
                     .extend(lacking.map(|it| format!("{}-{}", topic.name, it.partition)));
             }
-            self.offsets().await?;
+            self.sync_offsets().await?;
             self.compare_the_rest().await?;
         }
         Ok(())
@@ -375,7 +375,11 @@ impl<'a> Syncer<'a> {
     }
 
     /// Creates the topics and partitions that are missing here, and copies their settings. If `chosen` has names, it looks only at those.
-    pub(super) async fn topics(&mut self, metadata: &Metadata, chosen: &[String]) -> Result<()> {
+    pub(super) async fn sync_topics(
+        &mut self,
+        metadata: &Metadata,
+        chosen: &[String],
+    ) -> Result<()> {
         let image = self.local.image();
         let mut wanted = topics::wanted(
             &image,
@@ -402,7 +406,7 @@ impl<'a> Syncer<'a> {
             metadata,
             &mut self.status,
         );
-        // One rejected topic must not block the others, so a rejected change is split in half and
+        // One refused topic must not block the others, so a refused change is split in half and
         // each half is retried.
         let mut open = vec![&changes[..]];
         while let Some(changes) = open.pop() {
@@ -459,7 +463,7 @@ impl<'a> Syncer<'a> {
     }
 
     /// Copies ACLs and quotas.
-    pub(super) async fn access(&mut self, metadata: &Metadata) -> Result<()> {
+    pub(super) async fn sync_access(&mut self, metadata: &Metadata) -> Result<()> {
         let image = self.local.image();
         let mirror = find(&image, self.name)?;
         let mut access = self.source.access(&mirror.options).await?;
@@ -563,7 +567,7 @@ impl<'a> Syncer<'a> {
     }
 
     /// The source's groups, if the mirror copies them.
-    pub(super) async fn groups(&mut self, require_stable: bool) -> Result<Option<Groups>> {
+    pub(super) async fn read_groups(&mut self, require_stable: bool) -> Result<Option<Groups>> {
         if !self.copies_groups {
             return Ok(None);
         }
@@ -587,8 +591,8 @@ impl<'a> Syncer<'a> {
         Ok(Some(groups))
     }
 
-    async fn offsets(&mut self) -> Result<()> {
-        let Some(groups) = self.groups(false).await? else {
+    async fn sync_offsets(&mut self) -> Result<()> {
+        let Some(groups) = self.read_groups(false).await? else {
             return Ok(());
         };
         let settings = self.copy_group_settings(&groups).await;

@@ -14,7 +14,7 @@ use super::contradiction::ways_out;
 use super::local::topics_of;
 use super::reversal::Plan;
 use super::selection::{Selection, is_chosen};
-use super::settings::{Described, Target, tombstones_last};
+use super::settings::{Described, Target, tombstone_retention};
 
 /// Kafka's brokers keep their own state in these topics.
 const KAFKA_OWN: [&str; 2] = ["__remote_log_metadata", "__share_group_state"];
@@ -129,10 +129,9 @@ impl Comparison<'_> {
                         .cloned()
                         .unwrap_or_default()
                 });
-                if let Some(own) = own
-                    .as_mut()
-                    .filter(|_| plan.kept.contains_key(name) && tombstones_last(settings).is_some())
-                {
+                if let Some(own) = own.as_mut().filter(|_| {
+                    plan.kept.contains_key(name) && tombstone_retention(settings).is_some()
+                }) {
                     // A compacted topic cannot be tiered.
                     own.retain(|key, _| !is_about_tiering(key));
                 }

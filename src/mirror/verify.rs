@@ -31,7 +31,7 @@ use super::sync::Syncer;
 const FETCH_BYTES: i32 = 1 << 20;
 const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
 /// A piece ends after this time, or once this many records are held in memory.
-const PIECE_TAKES: Duration = Duration::from_secs(5);
+const PIECE_DURATION_MAX: Duration = Duration::from_secs(5);
 const RECORDS_MAX: usize = 50_000;
 
 /// Runs one sync, and reports the gaps that waiting will not close.
@@ -69,7 +69,7 @@ pub(super) async fn records(
         .remove(topic)
         .with_context(|| format!("the mirror {name} has no topic {topic}"))?;
     let mut source = local
-        .verified_source
+        .shared_source
         .connect(&local.broker, find(&image, name)?)
         .await?;
     let mut own = local.client();
@@ -122,7 +122,7 @@ pub(super) async fn records(
         compared.is_at_end = compared.next >= end || compared.next == from;
         if compared.is_at_end
             || compared.keyed.len() >= RECORDS_MAX
-            || began.elapsed() >= PIECE_TAKES
+            || began.elapsed() >= PIECE_DURATION_MAX
         {
             break;
         }

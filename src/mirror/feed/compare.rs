@@ -10,19 +10,19 @@ use ottla_storage::{LogView, ReadError, ReadLimits};
 use ottla_wire::error_code::ErrorCode;
 use tokio::task::spawn_blocking;
 
-use super::Task;
+use super::FeedTask;
 use crate::contradiction::Contradiction;
 use crate::lane::{Lane, Stage};
 use crate::last_batch::{Facts, Reply, Verdict};
 use crate::probe::{self, PROBES_MAX, Probe};
 use crate::source::explained;
 
-impl Task {
+impl FeedTask {
     /// Compares as many of these partitions as fit in one response. The next round visits all of
     /// them again.
     pub(super) async fn compare(&mut self, keys: &[ReplicaKey]) -> Result<()> {
         for key in keys {
-            self.feed.look_again(*key);
+            self.feed.mark_changed(*key);
         }
         let batches = self.last_batches(keys).await?;
         let mut probes = Vec::new();
@@ -38,7 +38,7 @@ impl Task {
         if probes.is_empty() {
             return Ok(());
         }
-        let replies = probe::ask(&self.link, &probes).await.map_err(explained)?;
+        let replies = probe::send(&self.link, &probes).await.map_err(explained)?;
         let out_of_range = replies
             .iter()
             .filter(|(_, it)| **it == Reply::Refused(ErrorCode::OffsetOutOfRange));
@@ -78,7 +78,7 @@ impl Task {
         let mut logs = Vec::new();
         for (lane, _) in keys
             .iter()
-            .filter_map(|key| self.own(*key))
+            .filter_map(|key| self.routed_lane(*key))
             .take(PROBES_MAX)
         {
             if let Some((led, _)) = lane.led() {
@@ -105,7 +105,7 @@ impl Task {
     /// Whether the lane still waits for this feed's comparison. It may have been rerouted during a
     /// read.
     fn is_comparing(&self, lane: &Lane) -> bool {
-        self.own(lane.replica.key()).is_some() && lane.stage() == Stage::Comparing
+        self.routed_lane(lane.replica.key()).is_some() && lane.stage() == Stage::Comparing
     }
 
     fn agree(&mut self, lane: &Lane) {

@@ -43,7 +43,7 @@ impl Groups {
         if occasion != Occasion::Sync {
             self.check(bounds, &mut sync.status);
             let ends = bounds.iter().map(|(key, log)| (key.clone(), *log.end()));
-            self.name_repeats(sync, &ends.collect_tree());
+            self.report_repeats(sync, &ends.collect_tree());
         }
         let image = sync.local.image();
         let mut client = sync.local.client();
@@ -136,7 +136,7 @@ impl Groups {
 
     /// Reports the queues whose finished jobs would run again after a promotion. `ends` has the
     /// source's end offsets.
-    pub(super) fn name_repeats(&self, sync: &mut Syncer<'_>, ends: &Offsets) {
+    pub(super) fn report_repeats(&self, sync: &mut Syncer<'_>, ends: &Offsets) {
         let stores_progress = sync.local.image().supports(Feature::Standby);
         for (name, group) in &self.0 {
             let jobs = match judge::repeats(group, ends, stores_progress) {
@@ -194,7 +194,7 @@ async fn delete_if_gone(
     occasion: Occasion,
 ) -> Result<Outcome> {
     for kind in [Kind::Consumer, Kind::Queue] {
-        let found = requests::ask(&mut sync.source.client, name, kind).await;
+        let found = requests::read_positions(&mut sync.source.client, name, kind).await;
         let Some(found) = found.map_err(explained)? else {
             sync.status.differences.push(format!(
                 "the group {name} stays although the source does not list it, because the source does \

@@ -69,7 +69,7 @@ impl Memory {
 }
 
 impl Pending {
-    fn look(&mut self, latest: &Goals, logs: &Logs) -> Waiting {
+    fn observe(&mut self, latest: &Goals, logs: &Logs) -> Waiting {
         let goals = &self.reading.goals;
         let awaited = pending::lacking(goals, latest, &self.logs);
         // Measure a stall from the check that first finds it, because the source may have been
@@ -142,7 +142,7 @@ impl Reading {
 pub(crate) async fn follow(sync: &mut Syncer<'_>, groups: Groups) -> Result<()> {
     let local = sync.local;
     let latest = Rc::new(Reading::of(sync, groups).await?);
-    latest.groups.name_repeats(sync, &latest.ends());
+    latest.groups.report_repeats(sync, &latest.ends());
     let mut gathered = local.gather(Some(sync.name), Scope::Broker).await?;
     let mut logs = logs_of(sync, &gathered, &latest);
     for pause in PAUSES_MS {
@@ -158,7 +158,7 @@ pub(crate) async fn follow(sync: &mut Syncer<'_>, groups: Groups) -> Result<()> 
         local.broker.has_controller(),
         "this broker has lost contact with the controller"
     );
-    let is_confirmed = take_turn(sync, &latest, logs, present);
+    let is_confirmed = choose_reading(sync, &latest, logs, present);
     let mut versions = local.broker.metadata.versions();
     let image = local.image();
     let copies = copies_of(&image, sync.name, &latest);
@@ -212,7 +212,12 @@ pub(crate) async fn follow(sync: &mut Syncer<'_>, groups: Groups) -> Result<()> 
 }
 
 /// Chooses the reading to store and puts it into `Memory::stored`. Returns whether it is confirmed.
-fn take_turn(sync: &mut Syncer<'_>, latest: &Rc<Reading>, logs: Logs, present: Present) -> bool {
+fn choose_reading(
+    sync: &mut Syncer<'_>,
+    latest: &Rc<Reading>,
+    logs: Logs,
+    present: Present,
+) -> bool {
     let memory = &mut sync.memory;
     let is_outdated = |it: &Reading| it.incarnation != latest.incarnation;
     memory.pending.take_if(|it| is_outdated(&it.reading));
@@ -220,7 +225,7 @@ fn take_turn(sync: &mut Syncer<'_>, latest: &Rc<Reading>, logs: Logs, present: P
     let waiting = memory
         .pending
         .as_mut()
-        .map(|it| it.look(&latest.goals, &logs));
+        .map(|it| it.observe(&latest.goals, &logs));
     let choice = pending::choose(latest.cover(&logs), waiting, present);
     let is_confirmed = match choice {
         Choice::Latest { is_confirmed } => {

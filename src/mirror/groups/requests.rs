@@ -81,7 +81,7 @@ pub(super) async fn of_queue(
 
 /// Reads a group's positions from its coordinator, and waits if the coordinator is moving. Returns
 /// `None` if it refuses the request.
-pub(super) async fn ask(
+pub(super) async fn read_positions(
     client: &mut Client,
     group: &str,
     kind: Kind,

@@ -58,7 +58,7 @@ pub(crate) async fn renew(local: &Local, bounds: &Bounds) -> Option<String> {
 
 /// Returns the warning about the groups of these topics, for a forced promotion whose offsets the
 /// mirror has not confirmed.
-pub(crate) async fn name_unconfirmed(local: &Local, topics: &[String]) -> Option<String> {
+pub(crate) async fn unconfirmed_warning(local: &Local, topics: &[String]) -> Option<String> {
     let mut client = local.client();
     let groups = match timeout(LIST_WITHIN, Groups::read_local(&mut client, &|_| true)).await {
         Ok(Ok(here)) => {

@@ -136,8 +136,8 @@ impl State {
         if is_stop_stored || rules.allows_missed_deletes != progress.rules.allows_missed_deletes {
             self.stop = None;
         }
-        if rules.tombstones_last != progress.rules.tombstones_last {
-            progress.source_tombstones_last = None;
+        if rules.tombstone_retention != progress.rules.tombstone_retention {
+            progress.source_tombstone_retention = None;
         }
         progress.rules = rules;
         let complete_at = WallMillis::from_millis(assignment.topic.complete_at);

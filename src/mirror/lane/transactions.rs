@@ -72,7 +72,7 @@ impl Lane {
                         .witnesses
                         .seen_at(source.leader_epoch, id, &(first..log.end));
                 let is_late = progress.is_late(now) && progress.may_have_expired(seen_at, now);
-                if !is_late && seen_at >= progress.source_asked_at {
+                if !is_late && seen_at >= progress.retention_requested_at {
                     continue;
                 }
                 let source_end = progress

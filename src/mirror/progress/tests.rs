@@ -32,7 +32,7 @@ fn batch(base: i64) -> Vec<u8> {
 
 fn compacted() -> Progress {
     let rules = Rules {
-        tombstones_last: Some(Duration::from_secs(10)),
+        tombstone_retention: Some(Duration::from_secs(10)),
         ..Rules::default()
     };
     Progress {
@@ -57,7 +57,7 @@ fn a_gap_is_safe_for_as_long_as_tombstones_last_after_the_last_end_that_was_reac
     assert_eq!(progress.complete_at, Some(at(105)));
     assert!(takes(&progress, 115, 60) && !takes(&progress, 116, 60));
     assert!(takes(&progress, 999, 50), "nothing was compacted there");
-    progress.source_tombstones_last = Some(Duration::from_secs(1));
+    progress.source_tombstone_retention = Some(Duration::from_secs(1));
     assert!(!takes(&progress, 107, 60));
     progress.rules.allows_missed_deletes = true;
     assert!(takes(&progress, 999, 60));
@@ -162,7 +162,7 @@ fn a_reversal_cuts_only_the_reported_records_and_none_of_a_compacted_log() {
     };
     assert!(progress.before_fetch(&tiered(10)).is_ok());
     assert!(progress.before_fetch(&tiered(11)).is_err());
-    progress.rules.tombstones_last = Some(Duration::MAX);
+    progress.rules.tombstone_retention = Some(Duration::MAX);
     assert!(progress.before_fetch(&log(15)).is_err());
 }
 

@@ -14,10 +14,10 @@ pub(super) enum Motion<'a> {
     Written(&'a str),
 }
 
-/// Each of the `looks` lists the partitions that have moved since the previous check. A read-only
+/// Each of the `checks` lists the partitions that have moved since the previous check. A read-only
 /// source writes only markers, so its movement never counts as `Written`.
-pub(super) fn motion(looks: &[String], is_read_only: bool) -> Motion<'_> {
-    let moves: Vec<_> = looks.iter().filter(|it| !it.is_empty()).collect();
+pub(super) fn motion(checks: &[String], is_read_only: bool) -> Motion<'_> {
+    let moves: Vec<_> = checks.iter().filter(|it| !it.is_empty()).collect();
     match moves[..] {
         [] => Motion::Still,
         [.., last] if is_read_only || moves.len() == 1 => Motion::Settling(last),
@@ -91,13 +91,13 @@ pub(crate) mod tests {
 
     #[test]
     fn a_source_that_moves_twice_has_producers_unless_it_is_read_only() {
-        for (looks, is_read_only, expected) in [
+        for (checks, is_read_only, expected) in [
             (["", "", ""], false, Motion::Still),
             (["a-0", "", ""], false, Motion::Settling("a-0")),
             (["a-0", "", "b-0"], false, Motion::Written("b-0")),
             (["a-0", "", "b-0"], true, Motion::Settling("b-0")),
         ] {
-            assert_eq!(motion(&looks.map(str::to_owned), is_read_only), expected);
+            assert_eq!(motion(&checks.map(str::to_owned), is_read_only), expected);
         }
     }
 

@@ -20,7 +20,7 @@ use crate::fork::{self, Epochs};
 use crate::local::Local;
 use crate::origin::has_jumped;
 use crate::partition::{ADDED_LATER, Offsets, TopicPartition, offset, promoted_end};
-use crate::settings::{Setting, tombstones_last, value};
+use crate::settings::{Setting, tombstone_retention, value};
 use crate::source::explained;
 use crate::starts::retained_below;
 use crate::sync::Syncer;
@@ -160,7 +160,7 @@ impl Survey {
             first_epoch: promotion.first_epoch,
             has_source_jumped: has_jumped(pair.source, promotion.first_epoch),
             is_compacted: config(local, &image, own).cleanup.compact,
-            source_tombstones_last: tombstones_last(pair.settings),
+            source_tombstone_retention: tombstone_retention(pair.settings),
             has_same_cleaner_settings: is_same(topic_keys::MIN_COMPACTION_LAG_MS.key.name)
                 && is_same(topic_keys::DELETE_RETENTION_MS.key.name),
         })

@@ -249,7 +249,7 @@ pub(super) struct Facts {
     pub(super) has_source_jumped: bool,
     pub(super) is_compacted: bool,
     /// The source's `delete.retention.ms`, if it compacts the topic.
-    pub(super) source_tombstones_last: Option<Duration>,
+    pub(super) source_tombstone_retention: Option<Duration>,
     /// Whether `min.compaction.lag.ms` and `delete.retention.ms` are the same in both clusters.
     pub(super) has_same_cleaner_settings: bool,
 }
@@ -298,22 +298,22 @@ impl Facts {
     }
 
     fn has_other_compaction(&self) -> bool {
-        let has_other_policy = self.is_compacted != self.source_tombstones_last.is_some();
+        let has_other_policy = self.is_compacted != self.source_tombstone_retention.is_some();
         has_other_policy || (self.is_compacted && !self.has_same_cleaner_settings)
     }
 
     fn may_have_purged_tombstones(&self) -> bool {
-        let Some(tombstones_last) = self.source_tombstones_last else {
+        let Some(tombstone_retention) = self.source_tombstone_retention else {
             return false;
         };
         // During an outage, the source may have had a shorter `delete.retention.ms` than it has now.
-        self.is_forced || self.now.saturating_sub(tombstones_last) > self.promoted_at
+        self.is_forced || self.now.saturating_sub(tombstone_retention) > self.promoted_at
     }
 }
 
 /// How far one partition has got with a reversal.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Aftermath {
+pub(super) struct CutProgress {
     /// Whether the current leader reports that it and its in-sync followers have made the cut.
     pub(super) is_cut: bool,
     pub(super) replicas: usize,
@@ -322,7 +322,7 @@ pub(super) struct Aftermath {
 
 /// Whether the reversal can be removed from a topic's state. A replica that is out of sync may
 /// still have the old records, and would need the reversal if it were elected.
-pub(super) fn is_over(phase: &Phase, partitions: &[Aftermath]) -> bool {
+pub(super) fn is_over(phase: &Phase, partitions: &[CutProgress]) -> bool {
     match phase {
         Phase::Following => partitions
             .iter()

@@ -135,7 +135,7 @@ fn facts() -> Facts {
         first_epoch: 100,
         has_source_jumped: false,
         is_compacted: false,
-        source_tombstones_last: None,
+        source_tombstone_retention: None,
         has_same_cleaner_settings: true,
     }
 }
@@ -190,7 +190,7 @@ fn x6_each_fact_about_the_topic_can_forbid_the_cut() {
     use Obstacle::{MissedDeletes, NewHistory, OtherCompaction, Recreated};
     let compacted = |seconds| Facts {
         is_compacted: true,
-        source_tombstones_last: Some(Duration::from_secs(seconds)),
+        source_tombstone_retention: Some(Duration::from_secs(seconds)),
         ..facts()
     };
     let mut idle = compacted(59);
@@ -314,7 +314,7 @@ fn x6_the_frozen_logs_are_checked_again() {
 
 #[test]
 fn a_reversal_is_over_once_every_replica_has_made_its_cut() {
-    let done = Aftermath {
+    let done = CutProgress {
         is_cut: true,
         replicas: 3,
         in_sync: 3,
@@ -323,13 +323,13 @@ fn a_reversal_is_over_once_every_replica_has_made_its_cut() {
         (Phase::Following, done, true),
         (
             Phase::Following,
-            Aftermath {
+            CutProgress {
                 is_cut: false,
                 ..done
             },
             false,
         ),
-        (Phase::Following, Aftermath { in_sync: 2, ..done }, false),
+        (Phase::Following, CutProgress { in_sync: 2, ..done }, false),
         (Phase::Frozen(0), done, false),
     ];
     for (phase, other, expected) in table {

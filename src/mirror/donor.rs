@@ -38,13 +38,17 @@ pub(super) async fn run(broker: Arc<Broker>) {
     while let Some(loan) = loans.recv().await {
         let broker = broker.clone();
         task::spawn_local(async move {
-            let lent = lend(&broker, loan.key, loan.hole).await;
+            let lent = supply_patch(&broker, loan.key, loan.hole).await;
             drop(loan.answer.send(lent.map_err(|error| error.to_string())));
         });
     }
 }
 
-async fn lend(broker: &Broker, key: ReplicaKey, hole: Range<Offset>) -> Result<Option<Lent>> {
+async fn supply_patch(
+    broker: &Broker,
+    key: ReplicaKey,
+    hole: Range<Offset>,
+) -> Result<Option<Lent>> {
     let replica = broker
         .replicas
         .find(key.topic, key.partition)

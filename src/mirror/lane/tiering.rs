@@ -20,7 +20,7 @@ const PORTION_BYTES_MAX: u32 = 256 << 20;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct Tier {
+pub(super) struct TieringCalls {
     portion_bytes: u64,
     /// The bytes that were appended since the current portion began.
     appended_bytes: u64,
@@ -28,7 +28,7 @@ pub(super) struct Tier {
     start: Request,
 }
 
-impl Tier {
+impl TieringCalls {
     pub(super) fn configure(&mut self, config: &TopicConfig) {
         self.portion_bytes = config.segment_size.min(PORTION_BYTES_MAX).into();
     }
@@ -78,30 +78,33 @@ impl Lane {
         if is_needed {
             let call =
                 |answer| Call::StartAt(self.replica.key(), self.leader_epoch(), start, answer);
-            self.tier.borrow_mut().start.send(&self.broker.remote, call);
+            self.tiering_calls
+                .borrow_mut()
+                .start
+                .send(&self.broker.remote, call);
         }
         is_needed
     }
 
     /// Asks for an upload if a portion is full, and returns whether the next fetch has to wait for the store.
     pub(crate) fn awaits_store(&self, log: &Log) -> bool {
-        let mut tier = self.tier.borrow_mut();
+        let mut calls = self.tiering_calls.borrow_mut();
         let call = |answer| Call::Upload(self.replica.key(), answer);
         if log.remote_end.is_some()
-            && tier.appended_bytes >= tier.portion_bytes
-            && tier.upload.send(&self.broker.remote, call)
-            && tier.upload.failure.is_none()
+            && calls.appended_bytes >= calls.portion_bytes
+            && calls.upload.send(&self.broker.remote, call)
+            && calls.upload.failure.is_none()
         {
-            tier.appended_bytes = 0;
+            calls.appended_bytes = 0;
         }
-        self.is_ahead_of_uploads(&tier, log) || self.doubts_remote_log()
+        self.is_ahead_of_uploads(&calls, log) || self.doubts_remote_log()
     }
 
     /// Whether the lane has to wait for its uploads. A copy that has caught up never waits, just
     /// like the producers of a tiered topic.
-    pub(super) fn is_ahead_of_uploads(&self, tier: &Tier, log: &Log) -> bool {
+    pub(super) fn is_ahead_of_uploads(&self, calls: &TieringCalls, log: &Log) -> bool {
         log.remote_end.is_some()
-            && tier.appended_bytes >= tier.portion_bytes
+            && calls.appended_bytes >= calls.portion_bytes
             && self.state().progress.is_catching_up(clock::wall(), log)
     }
 
@@ -120,9 +123,9 @@ impl Lane {
         if self.doubts_remote_log() {
             return Some("the object store may have records that the metadata does not list: see `ottla remote status`".to_owned());
         }
-        let tier = self.tier.borrow();
-        let (_, reason) = tier.upload.failure.as_ref()?;
-        self.is_ahead_of_uploads(&tier, log).then(|| {
+        let calls = self.tiering_calls.borrow();
+        let (_, reason) = calls.upload.failure.as_ref()?;
+        self.is_ahead_of_uploads(&calls, log).then(|| {
             format!("the copy would fill the disk, because its uploads fail ({reason}): see `ottla remote status`")
         })
     }
