@@ -5,7 +5,7 @@ use ottla_broker::duty::broker_in_charge;
 use ottla_remote::{Error, Result};
 
 use super::steps::{Step, parsed};
-use super::{Agent, aside, local};
+use super::{Agent, local_error, run_blocking};
 
 /// The names of the backup settings, each with a text for comparing its value between brokers. The
 /// passphrase is represented by its fingerprint.
@@ -15,7 +15,9 @@ pub(super) async fn settings(agent: &Agent) -> Result<Vec<(String, String)>> {
     let fingerprint = connection
         .fingerprint
         .get_or_try_init(|| {
-            aside(move || Ok(passphrase.map(|it| ottla_remote::fingerprint(it.expose(), &id))))
+            run_blocking(move || {
+                Ok(passphrase.map(|it| ottla_remote::fingerprint(it.expose(), &id)))
+            })
         })
         .await?;
     let all: [(&str, &dyn std::fmt::Debug); 4] = [
@@ -40,7 +42,7 @@ pub(super) async fn check(agent: &Agent) -> Result<()> {
     };
     let own = settings(agent).await?;
     let answer = agent
-        .ask(&[other], &Step::Settings)
+        .send_step(&[other], &Step::Settings)
         .await
         .pop()
         .and_then(Result::ok);
@@ -53,7 +55,7 @@ pub(super) async fn check(agent: &Agent) -> Result<()> {
     if differing.is_empty() {
         return Ok(());
     }
-    Err(local(format!(
+    Err(local_error(format!(
         "this broker and broker {other} differ in {}: give all brokers the same backup settings, \
          because any of them may have to make the backups",
         differing.join(", ")

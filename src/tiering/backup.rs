@@ -38,7 +38,7 @@ use super::judge::backup::{Dating, Reports, Verdict, known_lacks};
 use super::judge::basis::{Anew, LastPartial};
 use super::partition::offset;
 use super::steps::{self, parsed};
-use super::{Agent, aside, local, status};
+use super::{Agent, local_error, run_blocking, status};
 
 /// The pauses between attempts, in milliseconds. A failover or a new topic spoils an attempt, and the next one reuses its uploads.
 const PAUSES: [u64; 3] = [200, 1000, 3000];
@@ -66,7 +66,7 @@ pub(super) async fn make(agent: &Agent, anew: &Anew, may_be_partial: bool) -> Re
         };
         let result = attempt.run(anew).await;
         // A broker that misses this forgets the attempt by itself.
-        drop(attempt.ask(Step::Forget).await);
+        drop(attempt.run_step(Step::Forget).await);
         match (result, pauses.next()) {
             (Err(Error::Outdated | Error::Local(_)), Some(pause)) => {
                 sleep(Duration::from_millis(pause)).await;
@@ -108,24 +108,24 @@ impl Attempt<'_> {
         })
         .await?;
         let moment_ms = self.moment_ms(basis, anew)?;
-        let held = self.ask(Step::Hold).await?.coordinators;
-        self.ask(Step::Cut { is_internal: true }).await?;
-        self.ask(Step::Cut { is_internal: false }).await?;
+        let held = self.run_step(Step::Hold).await?.coordinators;
+        self.run_step(Step::Cut { is_internal: true }).await?;
+        self.run_step(Step::Cut { is_internal: false }).await?;
         if first.supports(Feature::Schemas)
             && agent.image().topics().by_name(schemas::TOPIC).is_some()
         {
-            self.ask(Step::CutSchemas).await?;
+            self.run_step(Step::CutSchemas).await?;
         }
-        let lapsed = self.ask(Step::Release).await?.coordinators;
+        let lapsed = self.run_step(Step::Release).await?.coordinators;
         let image = agent.current_image(&connection).await?;
         self.work(Step::Finish).await?;
-        let collected = self.ask(Step::Collect).await?;
+        let collected = self.run_step(Step::Collect).await?;
         let Verdict { logs, lacks } = self
             .reports(collected, &held, &lapsed)?
             .judge(&first, &image);
         self.tolerate(&lacks)?;
         let broker = Arc::clone(&agent.broker);
-        let mut backup = aside(move || {
+        let mut backup = run_blocking(move || {
             let (passphrase, defaults) = (
                 broker.config.remote.backup.passphrase.as_ref(),
                 agreement::defaults(&broker.config_layers(&image, None), &image),
@@ -183,7 +183,7 @@ impl Attempt<'_> {
     fn tolerate(&self, lacks: &[String]) -> Result<()> {
         (lacks.is_empty() || self.may_be_partial)
             .then_some(())
-            .ok_or_else(|| local(format!("a complete backup needs {}", sentences(lacks))))
+            .ok_or_else(|| local_error(format!("a complete backup needs {}", sentences(lacks))))
     }
 
     /// Validates the brokers' answers, and converts them into `Reports`.
@@ -225,7 +225,7 @@ impl Attempt<'_> {
         };
         let moment = dating.moment(newest.map(WallMillis::from_millis));
         moment.map(WallMillis::as_millis).ok_or_else(|| {
-            local(format!(
+            local_error(format!(
                 "the clock of broker {} is behind the newest backup: correct it. If it is right, `ottla backup now --full` \
                  makes a backup anyway",
                 self.agent.broker.id
@@ -234,7 +234,7 @@ impl Attempt<'_> {
     }
 
     /// Asks all brokers that have not failed to run a step, and merges their answers.
-    async fn ask(&self, step: Step) -> Result<Outcome> {
+    async fn run_step(&self, step: Step) -> Result<Outcome> {
         let mut all = Outcome::default();
         let brokers: Vec<_> = self
             .brokers
@@ -244,7 +244,7 @@ impl Attempt<'_> {
             .collect();
         for (id, answer) in brokers.iter().zip(
             self.agent
-                .ask(&brokers, &steps::Step::Backup(self.id, step))
+                .send_step(&brokers, &steps::Step::Backup(self.id, step))
                 .await,
         ) {
             let mut one: Outcome = match answer {
@@ -266,7 +266,7 @@ impl Attempt<'_> {
     /// Starts a long step, and polls until all brokers have finished it.
     async fn work(&self, mut step: Step) -> Result<()> {
         let mut pause = POLL_MIN;
-        while self.ask(step).await?.is_working {
+        while self.run_step(step).await?.is_working {
             sleep(pause).await;
             (step, pause) = (Step::Poll, POLL_MAX.min(pause * 5 / 4));
         }
@@ -275,7 +275,7 @@ impl Attempt<'_> {
 }
 
 fn valid<T>(value: Option<T>) -> Result<T> {
-    value.ok_or_else(|| local("a broker has reported an invalid partition or leader epoch"))
+    value.ok_or_else(|| local_error("a broker has reported an invalid partition or leader epoch"))
 }
 
 fn key(topic: [u8; 16], partition: i32) -> Result<ReplicaKey> {

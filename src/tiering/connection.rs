@@ -18,7 +18,7 @@ use ottla_telemetry::clock;
 
 use super::judge::store::{Step, next_step};
 use super::problems::Subject;
-use super::{Agent, has_store, local, prefix};
+use super::{Agent, has_store, local_error, prefix};
 
 /// The file in each data directory that records which store has passed the startup check.
 pub const CHECKED: &str = "remote-store";
@@ -75,7 +75,7 @@ pub fn check_new_url(
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
-            .map_err(local)?;
+            .map_err(local_error)?;
         let result = runtime.block_on(async {
             let cloud = Cloud::open(url, &config.remote, Rc::default())?;
             cloud.check_parent()?;
@@ -90,9 +90,9 @@ pub fn check_new_url(
     let probed = std::thread::scope(|scope| {
         std::thread::Builder::new()
             .spawn_scoped(scope, probe)
-            .map_err(local)?
+            .map_err(local_error)?
             .join()
-            .map_err(|_| local("the check of the store panicked"))?
+            .map_err(|_| local_error("the check of the store panicked"))?
     });
     match probed {
         Err(error @ Error::Store(_)) if has_replaced_disk() => {
@@ -122,7 +122,7 @@ pub(super) async fn keep(agent: Rc<Agent>) {
                 agent.problems.note::<()>(
                     Subject::Store,
                     String::new,
-                    &Err(local("the object store does not answer")),
+                    &Err(local_error("the object store does not answer")),
                 );
                 checking.await
             }
@@ -157,7 +157,7 @@ async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bo
     }
     if !image.supports(Feature::Remote) {
         // A new cluster raises its feature level by itself, once all of its nodes have joined.
-        return Err(unless_starting(RemoteError::Level));
+        return Err(error_after_startup(RemoteError::Level));
     }
     let store = image.remote().store().cloned().unwrap_or_default();
     match next_step(&store, image.supports(Feature::Stamps), *is_probed) {
@@ -171,7 +171,7 @@ async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bo
     }
     let connection = agent.connection()?;
     if let Some(unused) = candidate.take().filter(|it| *it != connection.id) {
-        agent.top()?.below(&unused).unmark().await?;
+        agent.open_root()?.below(&unused).unmark().await?;
     }
     let marked = connection.cloud.check_mark().await;
     if matches!(marked, Err(Error::Missing(_)))
@@ -199,17 +199,17 @@ async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bo
 
 /// An error for `reason`. In the first seconds, while the other nodes may still be starting, it is
 /// `Error::Outdated`, which is not reported as a problem.
-pub(super) fn unless_starting(reason: impl std::fmt::Display) -> Error {
+pub(super) fn error_after_startup(reason: impl std::fmt::Display) -> Error {
     if clock::uptime() < CHECK_EVERY {
         Error::Outdated
     } else {
-        local(reason)
+        local_error(reason)
     }
 }
 
 /// Ignores a failure of the store. Use it for a write that follows a successful read, where the
 /// store may only be full.
-pub(super) fn unless_full(result: Result<()>) -> Result<()> {
+pub(super) fn ignore_store_failure(result: Result<()>) -> Result<()> {
     match result {
         Err(Error::Store(_)) => Ok(()),
         result => result,
@@ -218,7 +218,7 @@ pub(super) fn unless_full(result: Result<()>) -> Result<()> {
 
 fn explained(error: Error) -> Error {
     match error {
-        Error::Missing(_) => local(format!(
+        Error::Missing(_) => local_error(format!(
             "{error}, so this is not the store that the cluster uses: give all brokers the same \
              remote.storage.url, and make sure that a file:// directory is mounted and shared \
              between them. If the store itself was lost, see docs/backup.md"
@@ -232,14 +232,16 @@ impl Agent {
     pub(super) fn connection(&self) -> Result<Rc<Connection>> {
         let (image, config) = (self.image(), &self.broker.config.remote);
         let url = config.url.as_ref().ok_or_else(|| {
-            local("remote.storage.url is not set: set it on all brokers, and restart them")
+            local_error("remote.storage.url is not set: set it on all brokers, and restart them")
         })?;
         let store = image
             .remote()
             .store()
             .and_then(|it| Some((it.id.as_ref()?, &it.origin)));
         let (id, origin) = store.ok_or_else(|| {
-            local("the cluster has no directory in the object store yet: see `ottla remote status`")
+            local_error(
+                "the cluster has no directory in the object store yet: see `ottla remote status`",
+            )
         })?;
         if let Some(known) = self.connection.borrow().as_ref().filter(|it| it.id == *id) {
             return Ok(known.clone());
@@ -292,7 +294,7 @@ impl Agent {
     /// proof's object, because a full store must still be read and swept.
     pub(super) async fn confirm_without_upload(&self, connection: &Connection) -> Result<()> {
         connection.cloud.check_mark().await.map_err(explained)?;
-        unless_full(Box::pin(self.prove_shared(connection)).await)
+        ignore_store_failure(Box::pin(self.prove_shared(connection)).await)
     }
 
     /// Confirms that the objects uploaded over `connection` are where the other brokers will look

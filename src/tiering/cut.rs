@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use super::judge::basis::{Anew, is_same_history};
 use super::judge::cut::Log;
 use super::partition::{CHUNK_BYTES, Partition, offset};
-use super::{Agent, local, rounds};
+use super::{Agent, local_error, rounds};
 
 /// An attempt is dropped if the broker that directs it has been silent for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -112,7 +112,7 @@ struct Attempt {
 /// One partition at one moment.
 struct Cut {
     partition: Partition,
-    tier: Option<RemoteLog>,
+    remote_log: Option<RemoteLog>,
     wanted: Wanted,
     /// Keeps the segment files open, so that neither retention nor the cleaner can remove the
     /// records before they are uploaded.
@@ -153,8 +153,8 @@ pub(super) async fn take(agent: &Rc<Agent>, id: u64, step: Step) -> Result<Outco
         })));
     }
     let attempt = agent.cuts.attempt.borrow().clone().filter(|it| it.id == id);
-    let attempt =
-        attempt.ok_or_else(|| local("it has restarted, or another broker has begun a backup"))?;
+    let attempt = attempt
+        .ok_or_else(|| local_error("it has restarted, or another broker has begun a backup"))?;
     attempt.heard_at.set(clock::mono());
     let mut outcome = Outcome::default();
     match step {
@@ -173,7 +173,7 @@ pub(super) async fn take(agent: &Rc<Agent>, id: u64, step: Step) -> Result<Outco
             }
             None if attempt.may_be_partial => {}
             None => {
-                return Err(local(
+                return Err(local_error(
                     "its transactions have not completed in time: see `ottla txn list`",
                 ));
             }
@@ -198,7 +198,7 @@ pub(super) async fn take(agent: &Rc<Agent>, id: u64, step: Step) -> Result<Outco
                 outcome.coordinators = held.map(|it| it.coordinators.clone()).unwrap_or_default();
             }
             _ => {
-                return Err(local(
+                return Err(local_error(
                     "the brokers have taken too long to cut their partitions",
                 ));
             }
@@ -222,7 +222,9 @@ impl Attempt {
                 ));
                 Ok(())
             }
-            result => result.map_err(|error| local(format!("{}: {error}", agent.name_of(key)))),
+            result => {
+                result.map_err(|error| local_error(format!("{}: {error}", agent.name_of(key))))
+            }
         }
     }
 
@@ -281,7 +283,12 @@ async fn cut_all(agent: &Rc<Agent>, attempt: &Attempt, internal: bool) -> Result
     Ok(())
 }
 
-fn facts(agent: &Agent, partition: &Partition, led: &Led, tier: Option<RemoteLog>) -> Result<Log> {
+fn facts(
+    agent: &Agent,
+    partition: &Partition,
+    led: &Led,
+    remote_log: Option<RemoteLog>,
+) -> Result<Log> {
     let key = partition.key();
     let may_have_more = partition.replica.is_tiered()
         && agent
@@ -291,13 +298,13 @@ fn facts(agent: &Agent, partition: &Partition, led: &Led, tier: Option<RemoteLog
         local_start: led.log.log_start(),
         high_watermark: led.high_watermark(),
         epoch_start: led.state.epoch_start,
-        tier: None,
+        remote_log: None,
         last_lost: None,
         may_have_more,
     };
-    if let Some(tier) = tier {
+    if let Some(remote_log) = remote_log {
         let last_lost = agent.unreadable.of(key).into_values().max();
-        log.tier = Some(offset(tier.start)?..offset(tier.end)?);
+        log.remote_log = Some(offset(remote_log.start)?..offset(remote_log.end)?);
         log.last_lost = last_lost.map(offset).transpose()?;
     }
     Ok(log)
@@ -308,16 +315,16 @@ impl Cut {
         let seen_at = clock::wall();
         // Read the remote log before taking the view, so that the view includes the end of every
         // transaction in the remote log.
-        let tier = agent.broker.remote.log(partition.key());
+        let remote_log = agent.broker.remote.log(partition.key());
         let led = partition.view()?;
-        let Range { start, end } = facts(agent, partition, &led, tier)?
+        let Range { start, end } = facts(agent, partition, &led, remote_log)?
             .judge()
-            .map_err(local)?;
+            .map_err(local_error)?;
         let mut partition = partition.clone();
-        partition.frozen = Some(led.log.clone());
+        partition.frozen_view = Some(led.log.clone());
         Ok(Self {
             partition,
-            tier,
+            remote_log,
             wanted: Wanted {
                 offsets: start.get()..end.get(),
                 seen_at,
@@ -333,7 +340,7 @@ impl Cut {
         let config = partition_config(agent.broker.here(), &agent.image(), self.partition.key());
         let log = self
             .partition
-            .frozen
+            .frozen_view
             .as_ref()
             .filter(|_| config.cleanup.compact);
         self.wanted.compaction = log.map(|it| (it.size_bytes(), config.delete_retention));
@@ -387,7 +394,7 @@ async fn prepare(
     partial: Option<String>,
 ) -> Result<()> {
     let generation = attempt.generation;
-    agent.reach(version).await?;
+    agent.await_version(version).await?;
     let (connection, newest) = (
         agent.connection()?,
         agent.image().remote().backups().last().copied(),
@@ -486,7 +493,7 @@ async fn finish(agent: Rc<Agent>, attempt: Rc<Attempt>) -> Result<()> {
                 topic: key.topic.to_bytes(),
                 partition: key.partition.get(),
                 leader_epoch: cut.partition.epoch.get(),
-                tier: cut.tier,
+                tier: cut.remote_log,
                 copy: progress.log,
             });
             Ok(())

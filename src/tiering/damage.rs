@@ -31,15 +31,15 @@ pub(super) async fn after_sweep(
         let backups = swept.backups.iter();
         found.extend(backups.filter_map(|it| Some((it.id, known(agent, it.id)?))));
     }
-    let troubled = with_losses(swept);
-    let is_troubled = |it: Directory| troubled.contains(&it);
-    if troubled.is_empty() {
+    let affected = with_losses(swept);
+    let is_affected = |it: Directory| affected.contains(&it);
+    if affected.is_empty() {
         return Ok(found);
     }
     let damaged: BTreeSet<_> = agent.losses.nonces();
     let inspection = Inspection::new(bucket, &damaged);
     for entry in &swept.backups {
-        if let Some(reason) = of_entry(bucket, entry, &inspection, &is_troubled).await? {
+        if let Some(reason) = of_entry(bucket, entry, &inspection, &is_affected).await? {
             found.insert(entry.id, reason);
         }
     }

@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 
 use super::partition::{CHUNK_BYTES, offset};
 use super::problems::Subject;
-use super::{Agent, aside, local, transfers};
+use super::{Agent, local_error, run_blocking, transfers};
 
 /// The temporary name of each new cache file. The file is unlinked at once, so it needs no cleanup
 /// after a crash.
@@ -123,7 +123,8 @@ async fn find(
 
 /// Starts the downloads for one reader's request. Returns whether the requested chunk is now in the
 /// cache or is being loaded.
-async fn serve(agent: &Rc<Agent>, (key, wanted_lineage, at): Place, ahead: usize) -> bool {
+async fn serve(agent: &Rc<Agent>, wanted: Place, ahead: usize) -> bool {
+    let (key, wanted_lineage, at) = wanted;
     let Ok((lineage, chunks)) = find(agent, key, (at.get(), i64::MIN), 1 + ahead).await else {
         sleep(RETRY_AFTER).await;
         return false;
@@ -148,7 +149,8 @@ async fn serve(agent: &Rc<Agent>, (key, wanted_lineage, at): Place, ahead: usize
             Need::Nothing => {}
             Need::Download(evicted) => task::spawn_local(download(agent, place, chunk, evicted)),
             Need::Verification(stored) => task::spawn_local(async move {
-                let verified = aside(move || verify(&*stored.file, &chunk).map(|()| stored)).await;
+                let verified =
+                    run_blocking(move || verify(&*stored.file, &chunk).map(|()| stored)).await;
                 agent
                     .broker
                     .remote
@@ -164,9 +166,10 @@ async fn serve(agent: &Rc<Agent>, (key, wanted_lineage, at): Place, ahead: usize
     is_begun
 }
 
-async fn download(agent: Rc<Agent>, place @ (key, ..): Place, chunk: Span, evicted: Vec<Stored>) {
+async fn download(agent: Rc<Agent>, place: Place, chunk: Span, evicted: Vec<Stored>) {
+    let (key, ..) = place;
     let stored = async {
-        let turn = agent.transfers.downloads.acquire().await;
+        let permit = agent.transfers.downloads.acquire().await;
         transfers::pace(&agent.transfers.download_rate, chunk.object.size).await;
         let began = clock::mono();
         let bytes = agent
@@ -179,14 +182,14 @@ async fn download(agent: Rc<Agent>, place @ (key, ..): Place, chunk: Span, evict
             )
             .await?;
         let broker = agent.broker.clone();
-        turn.took(
+        permit.took(
             clock::mono().since(began),
             broker.config.remote.request_timeout,
         );
-        aside(move || {
+        run_blocking(move || {
             drop(evicted);
             store(&broker, offset(chunk.object.number)?, &bytes)
-                .map_err(|error| local(format!("the cache cannot take them: {error}")))
+                .map_err(|error| local_error(format!("the cache cannot take them: {error}")))
         })
         .await
     }
@@ -260,7 +263,7 @@ fn verify(file: &dyn File, chunk: &Span) -> Result<()> {
     let (mut buffer, mut hasher) = (vec![0; 256 << 10], crc32fast::Hasher::new());
     for position in (0..chunk.object.size).step_by(buffer.len()) {
         buffer.truncate(usize::try_from(chunk.object.size - position).unwrap_or(usize::MAX));
-        read_exact_at(file, &mut buffer, position).map_err(local)?;
+        read_exact_at(file, &mut buffer, position).map_err(local_error)?;
         hasher.update(&buffer);
     }
     if hasher.finalize() != chunk.object.checksum {

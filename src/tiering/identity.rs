@@ -15,7 +15,7 @@ use super::connection::Connection;
 use super::judge::store::{Doubt, Proof};
 use super::problems::Subject;
 use super::steps::{Step, parsed};
-use super::{Agent, local};
+use super::{Agent, local_error};
 
 #[derive(Default)]
 pub(super) struct Identity {
@@ -67,7 +67,7 @@ impl Agent {
     /// Proves that the live brokers share this broker's store, by asking them to find a new object.
     /// Does nothing if the latest proof covers all of them.
     pub(super) async fn prove_shared(&self, connection: &Connection) -> Result<()> {
-        let (_turn, image) = (self.identity.proving.lock().await, self.image());
+        let (_guard, image) = (self.identity.proving.lock().await, self.image());
         // An older release cannot answer.
         let others = || {
             image.brokers().iter().filter(|it| {
@@ -96,7 +96,7 @@ impl Agent {
         if !ids.is_empty() {
             let answers = connection
                 .cloud
-                .with_token(async |nonce| self.ask(&ids, &Step::Find(nonce)).await)
+                .with_token(async |nonce| self.send_step(&ids, &Step::Find(nonce)).await)
                 .await?;
             for (id, answer) in ids.iter().zip(answers) {
                 let sees_it: Option<bool> = answer.and_then(|it| parsed(&it)).ok();
@@ -113,14 +113,14 @@ impl Agent {
             }
             Err(Doubt::Denied(id)) => {
                 self.identity.shared_with.take();
-                Err(local(format!(
+                Err(local_error(format!(
                     "broker {id} does not see what this broker writes to {}, so one of them has a \
                      copy of the store. Uploads have stopped: give all brokers the same \
                      remote.storage.url and endpoint",
                     connection.cloud.url()
                 )))
             }
-            Err(Doubt::Unconfirmed) => Err(super::connection::unless_starting(
+            Err(Doubt::Unconfirmed) => Err(super::connection::error_after_startup(
                 "uploads wait until enough other brokers have confirmed that they see this \
                  broker's object store: start the other brokers, and check their remote.storage \
                  settings",

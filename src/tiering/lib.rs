@@ -13,10 +13,10 @@ mod backup;
 mod connection;
 mod cut;
 mod damage;
+mod donor;
 mod downloads;
 mod identity;
 mod judge;
-mod lending;
 mod losses;
 mod mirrored;
 mod partition;
@@ -89,7 +89,7 @@ struct Agent {
     scheduler: scheduler::Scheduler,
     identity: identity::Identity,
     losses: losses::Losses,
-    lender: lending::Lender,
+    lacking_ranges: donor::LackingRanges,
     restores: restore::Restores,
     verifier: verification::Verifier,
 }
@@ -150,7 +150,7 @@ impl Service {
             scheduler: scheduler::Scheduler::default(),
             identity: identity::Identity::default(),
             losses: losses::Losses::default(),
-            lender: lending::Lender::default(),
+            lacking_ranges: donor::LackingRanges::default(),
             restores: restore::Restores::default(),
             verifier: verification::Verifier::default(),
         });
@@ -163,11 +163,11 @@ impl Service {
         task::spawn_local(transfers::follow_settings(agent.clone()));
         task::spawn_local(downloads::run(agent.clone()));
         task::spawn_local(scheduler::run(agent.clone()));
-        let reporter = agent.clone();
+        let publisher = agent.clone();
         task::spawn_local(async move {
             loop {
-                reporter.cuts.forget_abandoned();
-                reporter.publish();
+                publisher.cuts.forget_abandoned();
+                publisher.publish();
                 sleep(REPORT_EVERY).await;
             }
         });
@@ -195,7 +195,9 @@ fn unchecked(is_checking: bool) -> Vec<String> {
 
 /// Runs blocking or slow work on another thread. It uses a separate pool, because a `file://` store
 /// that hangs occupies all threads of the runtime's pool.
-async fn aside<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
     static POOL: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
         Builder::new_current_thread()
             .thread_name("tiering-files")
@@ -203,11 +205,13 @@ async fn aside<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'sta
     });
     let (done, result) = tokio::sync::oneshot::channel();
     let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(done.send(work())));
-    POOL.as_ref().map_err(local)?.spawn_blocking(work);
-    result.await.map_err(|_| local("this node is stopping"))?
+    POOL.as_ref().map_err(local_error)?.spawn_blocking(work);
+    result
+        .await
+        .map_err(|_| local_error("this node is stopping"))?
 }
 
-fn local(reason: impl std::fmt::Display) -> Error {
+fn local_error(reason: impl std::fmt::Display) -> Error {
     Error::Local(format!("{reason:#}"))
 }
 
@@ -243,7 +247,7 @@ impl Agent {
             change: change.encode().into(),
         };
         let mut client = relay::node_client(&self.broker, &self.carriers, CONTROLLER_WITHIN);
-        let unanswered = |error| local(format!("the controller has not answered: {error}"));
+        let unanswered = |error| local_error(format!("the controller has not answered: {error}"));
         let deadline = Instant::now() + CONTROLLER_WITHIN;
         loop {
             let answer = Box::pin(client.call_any(&request))
@@ -251,19 +255,21 @@ impl Agent {
                 .map_err(unanswered)?;
             let response = answer.decode().map_err(unanswered)?;
             match response.error_code {
-                ErrorCode::None => return self.reach(response.version.cast_unsigned()).await,
+                ErrorCode::None => {
+                    return self.await_version(response.version.cast_unsigned()).await;
+                }
                 ErrorCode::InvalidUpdateVersion => return Err(Error::Outdated),
                 // The change was not made, so it is safe to send it to the next controller.
                 ErrorCode::NotController if Instant::now() < deadline => sleep(RETRY_BACKOFF).await,
                 code => {
                     let message = response.error_message.as_deref();
-                    return Err(local(message.unwrap_or_else(|| code.message())));
+                    return Err(local_error(message.unwrap_or_else(|| code.message())));
                 }
             }
         }
     }
 
-    async fn reach(&self, version: u64) -> Result<()> {
+    async fn await_version(&self, version: u64) -> Result<()> {
         let is_reached = self
             .broker
             .metadata
@@ -271,7 +277,7 @@ impl Agent {
             .await;
         is_reached
             .then_some(())
-            .ok_or_else(|| local("this broker's metadata are behind the controller's"))
+            .ok_or_else(|| local_error("this broker's metadata are behind the controller's"))
     }
 
     async fn answer(self: Rc<Self>, call: Call) {
@@ -293,7 +299,7 @@ impl Agent {
             Call::Lend(key, offsets, is_ordered, answer) => {
                 send(
                     answer,
-                    Box::pin(lending::lend(&self, key, offsets, is_ordered)).await,
+                    Box::pin(donor::supply_patch(&self, key, offsets, is_ordered)).await,
                 );
             }
             Call::Upload(key, answer) => send(answer, rounds::catch_up(&self, key).await),

@@ -7,7 +7,6 @@ use std::rc::Rc;
 
 use ottla_broker::findings::FindingsFile;
 use ottla_metadata::feature::Feature;
-use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_platform::collect::CollectTree as _;
 use ottla_remote::manifest::Span;
 use ottla_remote::name::{Directory, Kind, Name};
@@ -70,8 +69,10 @@ pub(super) async fn load(agent: Rc<Agent>) -> impl Future<Output = ()> {
     }
 }
 
-pub(super) fn key_of((topic, partition): (TopicId, PartitionIndex)) -> ReplicaKey {
-    ReplicaKey { topic, partition }
+/// The partition whose records the directory holds, if any.
+pub(super) fn key_of(directory: Directory) -> Option<ReplicaKey> {
+    let (topic, partition) = directory.partition()?;
+    Some(ReplicaKey { topic, partition })
 }
 
 /// Downloads a chunk of a backup. Reports a lost chunk to the broker in charge, so that no further
@@ -89,7 +90,7 @@ pub(super) async fn read_chunk(
     if read.as_ref().is_err_and(Error::is_loss) {
         let step = Step::Unreadable(directory.name(Kind::Chunk, &chunk.object).to_string());
         agent
-            .ask(
+            .send_step(
                 ottla_broker::duty::broker_in_charge(&agent.image()).as_slice(),
                 &step,
             )
@@ -100,7 +101,7 @@ pub(super) async fn read_chunk(
 
 /// Records an object that another broker could not read, and discards the findings so that they are
 /// computed again.
-pub(super) fn hear_of(agent: &Agent, name: &str) {
+pub(super) fn on_unreadable(agent: &Agent, name: &str) {
     let is_new = !agent.losses.0.borrow().contains_key(name);
     if let Some(name) = Name::parse(name).filter(|_| is_new) {
         agent.losses.note(&name, true);
@@ -111,7 +112,7 @@ pub(super) fn hear_of(agent: &Agent, name: &str) {
 /// Collects the damaged objects that were found while another broker was in charge.
 pub(super) async fn gather(agent: &Agent) {
     for answer in agent
-        .ask(&agent.live_brokers(), &Step::Damaged)
+        .send_step(&agent.live_brokers(), &Step::Damaged)
         .await
         .iter()
         .flatten()
@@ -156,7 +157,9 @@ pub(super) async fn announce(
         tiered,
     };
     // A broker that misses the report gets the next one.
-    agent.ask(&agent.live_brokers(), &Step::Lost(report)).await;
+    agent
+        .send_step(&agent.live_brokers(), &Step::Lost(report))
+        .await;
     Ok(())
 }
 
@@ -166,7 +169,7 @@ pub(super) fn accept(agent: &Agent, report: Report) {
     }
     for (name, first, last) in report.tiered {
         if let Some(name) = Name::parse(&name)
-            && let Some(key) = name.directory.partition().map(key_of)
+            && let Some(key) = key_of(name.directory)
             && agent
                 .broker
                 .replicas
@@ -179,7 +182,7 @@ pub(super) fn accept(agent: &Agent, report: Report) {
             );
             agent
                 .unreadable
-                .add_object(key, name.nonce, (first, last), message);
+                .add_object(key, name.nonce, first, last, message);
         }
     }
 }

@@ -21,7 +21,7 @@ use ottla_telemetry::clock;
 
 use super::connection::Connection;
 use super::judge::losses;
-use super::{Agent, aside, local, mirrored, transfers};
+use super::{Agent, local_error, mirrored, run_blocking, transfers};
 
 /// The size of a chunk. A chunk is uploaded in a single request, because a failed multipart upload
 /// would leave parts that no listing shows.
@@ -39,7 +39,7 @@ pub(super) struct Partition {
     /// The connection over which its uploads go.
     pub(super) connection: Option<Rc<Connection>>,
     /// The fixed view that uploads read. If this is `None`, they read the latest view.
-    pub(super) frozen: Option<Arc<LogView>>,
+    pub(super) frozen_view: Option<Arc<LogView>>,
 }
 
 pub(super) fn change(key: ReplicaKey, epoch: LeaderEpoch, change: LogChange) -> RemoteChange {
@@ -54,14 +54,14 @@ pub(super) fn change(key: ReplicaKey, epoch: LeaderEpoch, change: LogChange) -> 
 /// Validates an offset from the metadata, the store or another broker.
 pub(super) fn offset(raw: i64) -> Result<Offset> {
     Offset::from_wire(raw)
-        .ok_or_else(|| local(format!("a remote log has the invalid offset {raw}")))
+        .ok_or_else(|| local_error(format!("a remote log has the invalid offset {raw}")))
 }
 
 fn unreadable(error: ReadError) -> Error {
     match error {
         // Retention or `DeleteRecords` has overtaken the upload.
         ReadError::OutOfRange { .. } => Error::Outdated,
-        error => local(anyhow::Error::new(error).context("the local log cannot be read")),
+        error => local_error(anyhow::Error::new(error).context("the local log cannot be read")),
     }
 }
 
@@ -80,7 +80,7 @@ impl Agent {
                     replica,
                     epoch: state.leader_epoch,
                     connection: None,
-                    frozen: None,
+                    frozen_view: None,
                 }));
             }
         }
@@ -120,7 +120,7 @@ impl Partition {
         let deadline = clock::mono().saturating_add(OPEN_WITHIN);
         while matches!(**self.replica.view(), View::Closed) {
             if clock::mono() > deadline {
-                return Err(local("its log is not open yet"));
+                return Err(local_error("its log is not open yet"));
             }
             self.replica.ask_open();
             tokio::time::sleep(OPEN_POLL).await;
@@ -129,7 +129,9 @@ impl Partition {
     }
 
     fn log(&self) -> Result<Arc<LogView>> {
-        self.frozen.clone().map_or_else(|| Ok(self.view()?.log), Ok)
+        self.frozen_view
+            .clone()
+            .map_or_else(|| Ok(self.view()?.log), Ok)
     }
 }
 
@@ -137,7 +139,7 @@ impl Partition {
 impl Source for Partition {
     async fn excerpt(&self, offsets: Range<i64>) -> Result<Excerpt> {
         let log = self.log()?;
-        aside(move || {
+        run_blocking(move || {
             log.excerpt(offset(offsets.start)?..offset(offsets.end)?, CHUNK_BYTES)
                 .map_err(unreadable)
         })
@@ -162,12 +164,12 @@ impl Source for Partition {
 
     async fn measure(&self, offsets: Range<i64>) -> Result<Option<(u64, usize)>> {
         let log = self.log()?;
-        aside(move || Ok(log.measure(offset(offsets.start)?..offset(offsets.end)?))).await
+        run_blocking(move || Ok(log.measure(offset(offsets.start)?..offset(offsets.end)?))).await
     }
 
     async fn has_gaps(&self, offsets: Range<i64>) -> Result<bool> {
         let log = self.log()?;
-        aside(move || {
+        run_blocking(move || {
             log.has_gaps(offset(offsets.start)?..offset(offsets.end)?)
                 .map_err(unreadable)
         })
@@ -217,7 +219,7 @@ impl Leader for Partition {
         if local_start == led.log.log_end() {
             return Ok(survey);
         }
-        aside(move || {
+        run_blocking(move || {
             survey.segments = led
                 .log
                 .outlines(local_start, survey.now)

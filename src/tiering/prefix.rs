@@ -15,14 +15,14 @@ use ottla_telemetry::listing::sentences;
 use uuid::Uuid;
 
 use super::judge::store::{Resemblance, forgotten_prefix};
-use super::{Agent, local};
+use super::{Agent, local_error};
 
 impl Agent {
     /// Opens the root that `remote.storage.url` names, which several clusters may share.
-    pub(super) fn top(&self) -> Result<Cloud> {
+    pub(super) fn open_root(&self) -> Result<Cloud> {
         let config = &self.broker.config.remote;
         let url = config.url.as_ref().ok_or_else(|| {
-            local("remote.storage.url is not set: set it on all brokers, and restart them")
+            local_error("remote.storage.url is not set: set it on all brokers, and restart them")
         })?;
         Cloud::open(url, config, self.traffic.clone())
     }
@@ -35,7 +35,7 @@ pub(super) fn new_id() -> String {
 pub(super) async fn claim(agent: &Agent, id: String) -> Result<()> {
     // Write the mark first, so that every broker that learns the directory's name finds the mark.
     agent
-        .top()?
+        .open_root()?
         .below(&id)
         .mark(agent.broker.cluster_id(&agent.image()))
         .await?;
@@ -83,7 +83,7 @@ async fn resemblance(agent: &Agent, cloud: &Cloud) -> Result<Resemblance> {
 
 /// Attaches the prefix that the recovered metadata have forgotten, or asks the operator to choose it.
 pub(super) async fn find(agent: &Agent) -> Result<()> {
-    let top = agent.top()?;
+    let top = agent.open_root()?;
     let mut all = Vec::new();
     for id in prefixes(&top).await? {
         let resemblance = resemblance(agent, &top.below(&id)).await?;
@@ -94,7 +94,7 @@ pub(super) async fn find(agent: &Agent) -> Result<()> {
         Err(candidates) => candidates,
     };
     let found = Some(sentences(&candidates)).filter(|it| !it.is_empty());
-    Err(local(format!(
+    Err(local_error(format!(
         "the recovered cluster does not know its prefix below {} (candidates: {}). Run \
          `ottla remote attach PREFIX`, or `ottla remote attach --new` if it had stored nothing",
         top.url(),
@@ -105,10 +105,10 @@ pub(super) async fn find(agent: &Agent) -> Result<()> {
 /// Makes `id` the cluster's prefix, if it is not already. Also enables tiering for the adopted
 /// topics that have tiered records under that prefix.
 pub(super) async fn attach(agent: &Agent, id: &str) -> Result<()> {
-    let (cloud, mut generation) = (agent.top()?.below(id), 0);
+    let (cloud, mut generation) = (agent.open_root()?.below(id), 0);
     if !agent.connection().is_ok_and(|it| it.id == id) {
         if resemblance(agent, &cloud).await? == Resemblance::Nothing {
-            return Err(local(format!(
+            return Err(local_error(format!(
                 "{} has neither this cluster's id nor any of its topics",
                 cloud.url()
             )));
@@ -142,7 +142,11 @@ pub(super) async fn attach(agent: &Agent, id: &str) -> Result<()> {
 /// Returns a warning if other clusters have backups below the same URL. That happens after the loss
 /// of all disks, when the nodes form a new cluster.
 pub(super) async fn earlier_backups(agent: &Agent) -> Result<Option<String>> {
-    let (top, own, mut found) = (agent.top()?, agent.connection()?.id.clone(), Vec::new());
+    let (top, own, mut found) = (
+        agent.open_root()?,
+        agent.connection()?.id.clone(),
+        Vec::new(),
+    );
     for id in prefixes(&top).await?.filter(|it| *it != own) {
         let bucket = Bucket::new(Rc::new(top.below(&id)), None, Limits::default());
         if !bucket

@@ -43,9 +43,9 @@ use self::source::Source;
 use super::partition::Partition;
 use super::problems::Subject;
 use super::steps::{Step, parsed};
-use super::{Agent, local};
+use super::{Agent, local_error};
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// The number of partitions that are processed concurrently. Each holds one chunk in memory.
@@ -60,7 +60,7 @@ pub(super) struct Restores {
     completed: RefCell<BTreeMap<[u8; 16], BTreeMap<PartitionIndex, Completion>>>,
     /// Held while positions are being stored. This keeps the background task from storing them
     /// first, so the command that began the restore can report them.
-    turn: tokio::sync::Mutex<()>,
+    positions_lock: tokio::sync::Mutex<()>,
 }
 
 impl Restores {
@@ -104,7 +104,7 @@ pub(super) async fn run(agent: Rc<Agent>) {
                     BTreeMap::new()
                 });
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_EVERY).await;
         if applied.changed().await.is_err() {
             return;
         }
@@ -134,7 +134,7 @@ async fn work_on(agent: Rc<Agent>, id: TopicId) {
         sleep(if agent.problems.of(subject).is_some() {
             RETRY_AFTER
         } else {
-            LOOK_EVERY
+            POLL_EVERY
         })
         .await;
     }
@@ -164,8 +164,9 @@ async fn copy(agent: &Rc<Agent>, id: TopicId, state: &MirroredTopic) -> Result<(
     let copies = stream::iter(led).map(async |partition: Partition| {
         let index = partition.key().partition;
         let log = source.as_ref().and_then(|it| it.logs.get(&index));
-        let log =
-            log.ok_or_else(|| local(format!("the backup does not have the partition {index}")))?;
+        let log = log.ok_or_else(|| {
+            local_error(format!("the backup does not have the partition {index}"))
+        })?;
         let completion = Completion {
             partition: index,
             epoch: partition.epoch,
@@ -191,7 +192,7 @@ async fn finish(agent: &Agent, id: TopicId) -> Result<()> {
         return Ok(());
     };
     let answers = agent
-        .ask(&agent.live_brokers(), &Step::Restored(id.to_bytes()))
+        .send_step(&agent.live_brokers(), &Step::Restored(id.to_bytes()))
         .await;
     let reports = answers.iter().flatten();
     let reports = reports.flat_map(|it| parsed::<Vec<Reported>>(it).unwrap_or_default());

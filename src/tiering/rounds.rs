@@ -20,7 +20,7 @@ use tokio::sync::{Mutex, Semaphore};
 
 use super::partition::Partition;
 use super::problems::Subject;
-use super::{Agent, local, unreadable};
+use super::{Agent, local_error, unreadable};
 
 /// The most partitions that are visited concurrently. `STEPS_MAX` is the most that use the store
 /// concurrently.
@@ -33,13 +33,13 @@ const URGENT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 /// This broker's upload state for each of its tiered partitions.
 pub(super) struct Lanes {
     all: RefCell<BTreeMap<ReplicaKey, Rc<Lane>>>,
-    steps: Semaphore,
+    step_permits: Semaphore,
 }
 
 #[derive(Default)]
 struct Lane {
     /// Held during a step, so that a backup and a round do not upload the same records.
-    turn: Mutex<()>,
+    step_lock: Mutex<()>,
     /// The segments that are due for upload, keyed by end offset. Each has its size and the time at
     /// which it became due.
     waiting: RefCell<BTreeMap<i64, (u64, i64)>>,
@@ -51,7 +51,7 @@ impl Default for Lanes {
     fn default() -> Self {
         Self {
             all: RefCell::default(),
-            steps: Semaphore::new(STEPS_MAX),
+            step_permits: Semaphore::new(STEPS_MAX),
         }
     }
 }
@@ -150,7 +150,7 @@ async fn visit(agent: &Rc<Agent>, partition: Partition) {
     lane.note(&survey);
     if !survey.needs_store() {
         agent.problems.clear(Subject::Upload(key));
-    } else if lane.turn.try_lock().is_ok()
+    } else if lane.step_lock.try_lock().is_ok()
         && (survey.has_expired_chunk() || agent.problems.of(Subject::Store).is_none())
     {
         task::spawn_local(async move {
@@ -172,7 +172,10 @@ async fn visit(agent: &Rc<Agent>, partition: Partition) {
 /// Takes one step, and returns whether another one should follow at once.
 async fn step(agent: &Agent, partition: &Partition, forced_end: i64) -> Result<bool> {
     let lane = agent.lanes.of(partition.key());
-    let _turn = (lane.turn.lock().await, agent.lanes.steps.acquire().await);
+    let _guards = (
+        lane.step_lock.lock().await,
+        agent.lanes.step_permits.acquire().await,
+    );
     let connection = agent.connection()?;
     let mut partition = partition.clone();
     partition.connection = Some(connection.clone());
@@ -187,7 +190,7 @@ async fn step(agent: &Agent, partition: &Partition, forced_end: i64) -> Result<b
 /// Uploads the segments that are due and applies local retention, without waiting for the next round.
 pub(super) async fn catch_up(agent: &Rc<Agent>, key: ReplicaKey) -> Result<()> {
     if let Some(problem) = agent.problems.of(Subject::Store) {
-        return Err(local(problem));
+        return Err(local_error(problem));
     }
     let led = agent.led(&|topic| topic.id() == key.topic);
     let partition = led
@@ -198,7 +201,7 @@ pub(super) async fn catch_up(agent: &Rc<Agent>, key: ReplicaKey) -> Result<()> {
     Ok(())
 }
 
-/// Replaces lost objects, and moves the stable records of a partition into its tier, so that a backup does not need a second copy of them.
+/// Replaces lost objects, and moves the stable records of a partition into its remote log, so that a backup does not need a second copy of them.
 pub(super) async fn flush(agent: &Agent, partition: &Partition) -> Result<()> {
     let survey = partition.survey().await?;
     let is_left = || {

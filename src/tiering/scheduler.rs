@@ -29,9 +29,9 @@ use super::judge::schedule::Schedule;
 use super::judge::sweep::Kind;
 use super::problems::Subject;
 use super::steps::Step;
-use super::{Agent, backup, damage, local, prefix, restore, sweeps, verification};
+use super::{Agent, backup, damage, local_error, prefix, restore, sweeps, verification};
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_EVERY: Duration = Duration::from_millis(500);
 const CLAIM_WITHIN: Duration = Duration::from_secs(5);
 
 /// The pause after periodic work has failed, unless its interval is shorter.
@@ -67,7 +67,7 @@ pub(super) struct Scheduler {
     /// `None` until this broker, while it is in charge, has looked for missing objects.
     pub(super) findings: RefCell<Option<sweeps::Findings>>,
     /// Held by a backup and by a sweep.
-    pub(super) turn: Mutex<()>,
+    pub(super) work_lock: Mutex<()>,
     /// Why something that has expired stays in the store.
     pub(super) delays: RefCell<Vec<String>>,
     /// See [`prefix::earlier_backups`].
@@ -132,14 +132,14 @@ impl Scheduler {
 
 pub(super) async fn pass_order(agent: &Agent, action: String) -> Result<Vec<u8>> {
     if !agent.image().supports(Feature::Remote) {
-        return Err(local(RemoteError::Level));
+        return Err(local_error(RemoteError::Level));
     }
     let in_charge = broker_in_charge(&agent.image());
     agent
-        .ask(in_charge.as_slice(), &Step::Order(action))
+        .send_step(in_charge.as_slice(), &Step::Order(action))
         .await
         .pop()
-        .ok_or_else(|| local("no broker is live"))?
+        .ok_or_else(|| local_error("no broker is live"))?
 }
 
 impl Agent {
@@ -155,7 +155,7 @@ impl Agent {
                 ends_hold: action == orders::SWEEP_AND_RESUME,
             }),
             orders::SWEEP_DRY_RUN => Work::Sweep(Kind::DryRun),
-            _ => Work::Other(serde_json::from_str(action).map_err(|_| local(UNKNOWN))?),
+            _ => Work::Other(serde_json::from_str(action).map_err(|_| local_error(UNKNOWN))?),
         };
         if !matches!(work, Work::Other(Action::Attach { .. })) {
             // Wait briefly, because a broker that has just started is still getting and checking
@@ -166,13 +166,13 @@ impl Agent {
                 && self.problems.of(Subject::Store).is_none()
                 && clock::uptime() < deadline
             {
-                tokio::time::sleep(LOOK_EVERY / 25).await;
+                tokio::time::sleep(POLL_EVERY / 25).await;
             }
             self.connection()?;
         }
         let mut waiting = self.scheduler.waiting.borrow_mut();
         if waiting.len() >= JOBS_MAX {
-            return Err(local(
+            return Err(local_error(
                 "too many backups and sweeps are waiting already: see `ottla remote status`",
             ));
         }
@@ -189,8 +189,8 @@ impl Agent {
 pub(super) async fn run(agent: Rc<Agent>) {
     let mut duties = Duties {
         agent: &agent,
-        has_greeted: false,
-        check_backoff: Backoff::new(LOOK_EVERY, RETRY_AFTER),
+        has_sought_earlier_backups: false,
+        check_backoff: Backoff::new(POLL_EVERY, RETRY_AFTER),
         check_at: MonoMillis::ZERO,
         back_up_at: MonoMillis::ZERO,
         sweep_at: MonoMillis::ZERO,
@@ -205,7 +205,7 @@ pub(super) async fn run(agent: Rc<Agent>) {
         duties.back_up_if_due().await;
         duties.sweep_if_due().await;
         duties.forget_unless_in_charge();
-        let _ = tokio::time::timeout(LOOK_EVERY, agent.scheduler.ordered.notified()).await;
+        let _ = tokio::time::timeout(POLL_EVERY, agent.scheduler.ordered.notified()).await;
     }
 }
 
@@ -213,7 +213,7 @@ pub(super) async fn run(agent: Rc<Agent>) {
 /// failed.
 struct Duties<'a> {
     agent: &'a Rc<Agent>,
-    has_greeted: bool,
+    has_sought_earlier_backups: bool,
     check_backoff: Backoff,
     check_at: MonoMillis,
     back_up_at: MonoMillis,
@@ -223,8 +223,11 @@ struct Duties<'a> {
 
 impl Duties<'_> {
     fn mention_earlier_backups_once(&mut self) {
-        if !self.has_greeted && self.agent.is_in_charge() && self.agent.connection().is_ok() {
-            self.has_greeted = true;
+        if !self.has_sought_earlier_backups
+            && self.agent.is_in_charge()
+            && self.agent.connection().is_ok()
+        {
+            self.has_sought_earlier_backups = true;
             task::spawn_local(mention_earlier_backups(self.agent.clone()));
         }
     }
@@ -376,16 +379,20 @@ async fn carry_out(agent: &Agent, work: Work) -> Job {
                 ..Job::default()
             })
         }
-        Work::Other(Action::Verify { backup }) => Box::pin(verification::at_once(agent, backup))
+        Work::Other(Action::Verify { backup }) => {
+            Box::pin(verification::run_ordered(agent, backup))
+                .await
+                .map(|report| Job {
+                    verification: Some(report),
+                    ..Job::default()
+                })
+        }
+        Work::Other(action) => Box::pin(run_action(agent, action))
             .await
-            .map(|report| Job {
-                verification: Some(report),
+            .map(|receipt| Job {
+                receipt: Some(receipt),
                 ..Job::default()
             }),
-        Work::Other(action) => Box::pin(act(agent, action)).await.map(|receipt| Job {
-            receipt: Some(receipt),
-            ..Job::default()
-        }),
         _ => Ok(Box::pin(back_up(agent, work)).await),
     };
     agent.publish();
@@ -398,7 +405,7 @@ async fn carry_out(agent: &Agent, work: Work) -> Job {
 async fn back_up(agent: &Agent, work: Work) -> Job {
     let (scheduler, config) = (&agent.scheduler, &agent.broker.config.remote.backup);
     sweeps::check(agent).await;
-    let _turn = scheduler.turn.lock().await;
+    let _guard = scheduler.work_lock.lock().await;
     let anew = Anew {
         all: (work == Work::FullBackup).then(|| clock::wall().as_millis()),
         partitions: scheduler
@@ -440,7 +447,7 @@ async fn back_up(agent: &Agent, work: Work) -> Job {
         agent.problems.note(
             Subject::Backup,
             || "the latest backup has failed: ".to_owned(),
-            &error.as_ref().map_or(Ok(()), |it| Err(local(it))),
+            &error.as_ref().map_or(Ok(()), |it| Err(local_error(it))),
         );
     }
     Job {
@@ -450,12 +457,12 @@ async fn back_up(agent: &Agent, work: Work) -> Job {
     }
 }
 
-async fn act(agent: &Agent, action: Action) -> Result<Receipt> {
+async fn run_action(agent: &Agent, action: Action) -> Result<Receipt> {
     if let Action::List { topic, backup } = &action {
         return restore::list(agent, topic, *backup).await;
     }
     if !agent.image().supports(Feature::Stamps) {
-        return Err(local(RemoteError::StampsLevel));
+        return Err(local_error(RemoteError::StampsLevel));
     }
     match action {
         Action::Restore {
@@ -473,23 +480,23 @@ async fn act(agent: &Agent, action: Action) -> Result<Receipt> {
         Action::Pin { backup, pinned } => return pin(agent, backup, pinned).await,
         Action::Attach { prefix: Some(id) } => prefix::attach(agent, &id).await?,
         Action::Attach { prefix: None } if agent.connection().is_ok() => {
-            return Err(local(
+            return Err(local_error(
                 "the cluster has a prefix already: see `ottla remote status`",
             ));
         }
         Action::Attach { prefix: None } => prefix::claim(agent, prefix::new_id()).await?,
-        _ => return Err(local(UNKNOWN)),
+        _ => return Err(local_error(UNKNOWN)),
     }
     agent.scheduler.findings.take();
     Ok(Receipt::default())
 }
 
 async fn pin(agent: &Agent, id: i64, is_pinned: bool) -> Result<Receipt> {
-    let (_turn, connection) = (agent.scheduler.turn.lock().await, agent.connection()?);
+    let (_guard, connection) = (agent.scheduler.work_lock.lock().await, agent.connection()?);
     agent.confirm_without_upload(&connection).await?;
     let entries = catalog::entries(&connection.bucket, &agent.image()).await?;
     let Some(entry) = entries.iter().find(|it| it.id == id) else {
-        return Err(local(format!(
+        return Err(local_error(format!(
             "there is no backup {id}: see `ottla backup list`"
         )));
     };

@@ -120,7 +120,7 @@ pub(super) async fn of_cluster(agent: &Agent) -> RemoteStatus {
     // A topic counts as restoring while any broker says so, because it accepts writes only once its
     // leaders know that the restore is complete.
     let mut restoring = BTreeSet::from_iter(status.restoring.clone());
-    for (id, answer) in ids.iter().zip(agent.ask(&ids, &Step::Status).await) {
+    for (id, answer) in ids.iter().zip(agent.send_step(&ids, &Step::Status).await) {
         let Ok(mut other) = answer.and_then(|json| parsed::<RemoteStatus>(&json)) else {
             silent_brokers.push(id.get());
             continue;

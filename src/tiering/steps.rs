@@ -9,7 +9,7 @@ use ottla_remote::Result;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{Agent, cut, local, losses, restore, status, sweeps};
+use super::{Agent, cut, local_error, losses, restore, status, sweeps};
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Step {
@@ -39,12 +39,12 @@ pub(super) enum Step {
 }
 
 pub(super) fn json(value: &impl Serialize) -> Result<Vec<u8>> {
-    serde_json::to_vec(value).map_err(local)
+    serde_json::to_vec(value).map_err(local_error)
 }
 
 pub(super) fn parsed<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
     serde_json::from_slice(json)
-        .map_err(|error| local(format!("a message between brokers cannot be read: {error}")))
+        .map_err(|error| local_error(format!("a message between brokers cannot be read: {error}")))
 }
 
 pub(super) async fn take(agent: &Rc<Agent>, step: &[u8]) -> Result<Vec<u8>> {
@@ -58,7 +58,7 @@ pub(super) async fn take(agent: &Rc<Agent>, step: &[u8]) -> Result<Vec<u8>> {
         }
         Step::Damaged => json(&*agent.losses.0.borrow()),
         Step::Unreadable(name) => {
-            losses::hear_of(agent, &name);
+            losses::on_unreadable(agent, &name);
             Ok(Vec::new())
         }
         Step::Retention => json(&sweeps::retention(agent)),
@@ -84,12 +84,16 @@ impl Agent {
     }
 
     /// Sends `step` to all of `brokers` concurrently, and returns their answers in the same order.
-    pub(super) async fn ask(&self, brokers: &[BrokerId], step: &Step) -> Vec<Result<Vec<u8>>> {
+    pub(super) async fn send_step(
+        &self,
+        brokers: &[BrokerId],
+        step: &Step,
+    ) -> Vec<Result<Vec<u8>>> {
         join_all(brokers.iter().map(async |id| {
             self.broker
                 .coordinate_remote(*id, json(step)?)
                 .await
-                .map_err(|reason| local(format!("broker {id}: {reason}")))
+                .map_err(|reason| local_error(format!("broker {id}: {reason}")))
         }))
         .await
     }

@@ -16,7 +16,7 @@ use ottla_remote::{Error, Result, stamp};
 use ottla_replica::ReplicaKey;
 use ottla_telemetry::clock;
 
-use super::connection::{Connection, unless_full};
+use super::connection::{Connection, ignore_store_failure};
 use super::judge::losses::unexamined;
 use super::judge::sweep::{Kind, Verdict};
 use super::losses::{self, key_of};
@@ -56,7 +56,7 @@ pub(super) fn is_check_due(agent: &Agent) -> bool {
 /// Computes the findings if they are due, and returns whether they are known now.
 pub(super) async fn check(agent: &Agent) -> bool {
     if is_check_due(agent) {
-        let checked = look(agent).await;
+        let checked = recompute_findings(agent).await;
         let introduction = || "the store cannot be checked for missing objects: ".to_owned();
         agent.problems.note(Subject::Sweep, introduction, &checked);
         agent.publish();
@@ -65,8 +65,8 @@ pub(super) async fn check(agent: &Agent) -> bool {
 }
 
 /// Recomputes the findings with a dry run, which deletes nothing.
-pub(super) async fn look(agent: &Agent) -> Result<Swept> {
-    let (_turn, connection) = (agent.scheduler.turn.lock().await, agent.connection()?);
+pub(super) async fn recompute_findings(agent: &Agent) -> Result<Swept> {
+    let (_guard, connection) = (agent.scheduler.work_lock.lock().await, agent.connection()?);
     agent.confirm_without_upload(&connection).await?;
     Box::pin(pass(agent, &connection, Kind::DryRun, BTreeSet::new())).await
 }
@@ -78,7 +78,7 @@ fn store_of(agent: &Agent) -> RemoteStore {
 /// Runs a sweep. If the brokers disagree on the retention or the time, a periodic sweep fails with
 /// [`Error::Outdated`], because the cause is reported as a separate problem.
 pub(super) async fn run(agent: &Agent, kind: Kind) -> Result<SweepReport> {
-    let (_turn, connection) = (agent.scheduler.turn.lock().await, agent.connection()?);
+    let (_guard, connection) = (agent.scheduler.work_lock.lock().await, agent.connection()?);
     let (cloud, bucket) = (&connection.cloud, &connection.bucket);
     agent.confirm_without_upload(&connection).await?;
     let agreed = agreed(agent).await;
@@ -213,7 +213,7 @@ async fn pass(
         }
         // Metadata that are behind the store also make objects look lost, so check for that first.
         if !(swept.missing.is_empty() && swept.skipped.is_empty()) {
-            unless_full(agent.check_identity(connection).await)?;
+            ignore_store_failure(agent.check_identity(connection).await)?;
         }
     }
     losses::announce(agent, &connection.bucket, &swept, &order.damaged).await?;
@@ -252,7 +252,10 @@ async fn agreed(agent: &Agent) -> Result<Retention, String> {
         return Err(format!("the brokers differ in {}", difference.name));
     }
     let (ids, mut all) = (agent.live_brokers(), Vec::new());
-    for (id, answer) in ids.iter().zip(agent.ask(&ids, &Step::Retention).await) {
+    for (id, answer) in ids
+        .iter()
+        .zip(agent.send_step(&ids, &Step::Retention).await)
+    {
         all.push(
             answer
                 .and_then(|it| parsed(&it))
@@ -267,7 +270,7 @@ async fn findings(
     Connection { bucket, .. }: &Connection,
     swept: &Swept,
 ) -> Result<Findings> {
-    let troubled: BTreeSet<_> = swept
+    let affected: BTreeSet<_> = swept
         .missing
         .keys()
         .chain(swept.skipped.keys())
@@ -281,11 +284,7 @@ async fn findings(
     let unrecorded = swept.backups.iter().filter(|it| it.recorded.is_none());
     let mut findings = Findings {
         problems: problems(agent, swept),
-        partitions: troubled
-            .iter()
-            .filter_map(|it| it.partition())
-            .map(key_of)
-            .collect(),
+        partitions: affected.iter().filter_map(|it| key_of(*it)).collect(),
         unrecorded: unrecorded
             .map(|it| StoredBackup {
                 moment_ms: it.id,
@@ -302,7 +301,7 @@ async fn findings(
         .backups
         .iter()
         .rfind(|it| it.recorded.is_some())
-        .filter(|_| !troubled.is_empty());
+        .filter(|_| !affected.is_empty());
     for entry in recorded
         .into_iter()
         .chain(swept.backups.last().filter(|it| it.is_partial))
@@ -314,7 +313,7 @@ async fn findings(
             let is_broken = if unexamined.contains(&directory) {
                 was_broken((log.topic, log.partition))
             } else {
-                troubled.contains(&directory)
+                affected.contains(&directory)
                     && !bucket
                         .losses(directory, &log.copy, &swept.damaged)
                         .await?
@@ -331,12 +330,15 @@ async fn findings(
 pub(super) fn problems(agent: &Agent, swept: &Swept) -> Vec<String> {
     let owner = |directory: &Directory| match *directory {
         Directory::Backups => "the backups".to_owned(),
-        Directory::Tier(topic, index) => format!(
+        Directory::Tier(topic, partition) => format!(
             "the tiered records of {}, as they are now or in a backup,",
-            agent.name_of(key_of((topic, index)))
+            agent.name_of(ReplicaKey { topic, partition })
         ),
-        Directory::Copies(topic, index) => {
-            format!("the backups of {}", agent.name_of(key_of((topic, index))))
+        Directory::Copies(topic, partition) => {
+            format!(
+                "the backups of {}",
+                agent.name_of(ReplicaKey { topic, partition })
+            )
         }
     };
     let missing = swept.missing.iter().map(|(directory, count)| {

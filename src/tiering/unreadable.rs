@@ -57,11 +57,11 @@ impl Finding {
     }
 }
 
-fn text(nonce: u64) -> String {
+fn format_nonce(nonce: u64) -> String {
     format!("{nonce:016x}")
 }
 
-fn number(nonce: &str) -> u64 {
+fn parse_nonce(nonce: &str) -> u64 {
     u64::from_str_radix(nonce, 16).unwrap_or(0)
 }
 
@@ -71,7 +71,7 @@ impl Unreadable {
         let all = self.0.borrow();
         all.iter()
             .filter(|(_, it)| it.key() == Some(key))
-            .map(|(nonce, it)| (number(nonce), it.last_offset))
+            .map(|(nonce, it)| (parse_nonce(nonce), it.last_offset))
             .collect_tree()
     }
 
@@ -94,7 +94,8 @@ impl Unreadable {
         self.add_object(
             key,
             chunk.object.nonce,
-            (chunk.object.number, chunk.extent.end - 1),
+            chunk.object.number,
+            chunk.extent.end - 1,
             message,
         );
     }
@@ -103,11 +104,12 @@ impl Unreadable {
         &self,
         key: ReplicaKey,
         nonce: u64,
-        (first_offset, last_offset): (i64, i64),
+        first_offset: i64,
+        last_offset: i64,
         message: String,
     ) {
         let mut all = self.0.borrow_mut();
-        if let Some(known) = all.get_mut(&text(nonce)) {
+        if let Some(known) = all.get_mut(&format_nonce(nonce)) {
             known.first_offset = Some(first_offset);
         } else if all.len() < FINDINGS_MAX {
             tracing::error!(problem = message, "an object in the store cannot be read");
@@ -119,12 +121,14 @@ impl Unreadable {
                 since_ms: clock::wall().as_millis(),
                 message,
             };
-            all.insert(text(nonce), finding);
+            all.insert(format_nonce(nonce), finding);
         }
     }
 
     pub(super) fn remove(&self, chunk: &Span) {
-        self.0.borrow_mut().remove(&text(chunk.object.nonce));
+        self.0
+            .borrow_mut()
+            .remove(&format_nonce(chunk.object.nonce));
     }
 
     pub(super) fn problems(&self, agent: &Agent) -> Vec<Problem> {
@@ -202,7 +206,7 @@ pub(super) async fn recheck(agent: &Agent, key: ReplicaKey) {
         {
             break;
         }
-        agent.unreadable.0.borrow_mut().remove(&text(nonce));
+        agent.unreadable.0.borrow_mut().remove(&format_nonce(nonce));
     }
 }
 

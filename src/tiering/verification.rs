@@ -24,7 +24,7 @@ use tokio::time::sleep;
 
 use self::conclusion::{Facts, Failure};
 use super::losses::key_of;
-use super::{Agent, damage, local, sweeps, transfers, unreadable};
+use super::{Agent, damage, local_error, sweeps, transfers, unreadable};
 
 const FILE: &str = "verification.json";
 const KEY: &str = "pass";
@@ -46,7 +46,7 @@ struct Pass {
 pub(super) struct Verifier {
     pub(super) ended_ms: Cell<Option<i64>>,
     /// Held during an operator's verification.
-    turn: tokio::sync::Mutex<()>,
+    order_lock: tokio::sync::Mutex<()>,
 }
 
 struct Run<'a> {
@@ -122,8 +122,8 @@ impl Inspector for Run<'_> {
 }
 
 /// Verifies one backup or everything, as fast as the limits of downloads allow.
-pub(super) async fn at_once(agent: &Agent, only: Option<i64>) -> Result<VerifyReport> {
-    let _turn = agent.verifier.turn.lock().await;
+pub(super) async fn run_ordered(agent: &Agent, only: Option<i64>) -> Result<VerifyReport> {
+    let _guard = agent.verifier.order_lock.lock().await;
     let connection = agent.connection()?;
     agent.confirm_without_upload(&connection).await?;
     let entries = catalog::entries(&connection.bucket, &agent.image()).await?;
@@ -132,13 +132,15 @@ pub(super) async fn at_once(agent: &Agent, only: Option<i64>) -> Result<VerifyRe
         .map(|it| it.id)
         .rfind(|id| only.is_none_or(|only| only == *id));
     if backup.is_none() && (only.is_some() || !agent.image().remote().is_in_use()) {
-        return Err(local("there is no such backup: see `ottla backup list`"));
+        return Err(local_error(
+            "there is no such backup: see `ottla backup list`",
+        ));
     }
     let run = Run::new(agent, None);
     let generation = || agent.image().remote().store().map(|it| it.generation);
     let began_in = generation();
     let unreadable = run.read(only).await?;
-    let swept = sweeps::look(agent).await?;
+    let swept = sweeps::recompute_findings(agent).await?;
     let unreadable_backups = unreadable.iter().map(|(id, error)| Failure {
         message: format!("backup {id} cannot be read: {error}"),
         is_confirmed: swept.unreadable.contains_key(id),
@@ -146,7 +148,7 @@ pub(super) async fn at_once(agent: &Agent, only: Option<i64>) -> Result<VerifyRe
     let lost_objects = run.lost.take().into_iter().filter_map(|(name, error)| {
         let directory = name.directory;
         Some(Failure {
-            message: format!("{}: {error}", agent.name_of(key_of(directory.partition()?))),
+            message: format!("{}: {error}", agent.name_of(key_of(directory)?)),
             is_confirmed: swept.missing.contains_key(&directory)
                 || swept.skipped.contains_key(&directory),
         })
@@ -210,7 +212,7 @@ pub(super) async fn run(agent: Rc<Agent>) {
                 ended_ms.set(Some(clock::wall().as_millis()));
             }
             if !run.lost.take().is_empty() {
-                drop(sweeps::look(&agent).await);
+                drop(sweeps::recompute_findings(&agent).await);
             }
         }
         let pass = Pass {

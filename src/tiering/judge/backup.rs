@@ -117,7 +117,7 @@ impl Reports {
                 return self.check_held(key, state).map(|()| None);
             }
             match self.logs.get(&(key, state.leader_epoch)) {
-                Some(log) if has_own_tier(image, key, log) => Ok(Some(log.clone())),
+                Some(log) if has_own_remote_log(image, key, log) => Ok(Some(log.clone())),
                 None if self.was_empty(first, key, state) => {
                     Ok(Some(empty_log(key, state, Offset::ZERO)))
                 }
@@ -204,8 +204,8 @@ fn check_ready(image: &MetadataImage, key: ReplicaKey, state: &PartitionImage) -
     if state.leader.is_none() {
         return Err(Lack::NoLeader);
     }
-    let tier = image.remote().log(key.topic, key.partition);
-    if tier.is_some_and(|it| it.inherited_bytes > 0) {
+    let remote_log = image.remote().log(key.topic, key.partition);
+    if remote_log.is_some_and(|it| it.inherited_bytes > 0) {
         return Err(Lack::Inherited);
     }
     let deletion = image.deletions().find(key.topic);
@@ -218,10 +218,10 @@ fn check_ready(image: &MetadataImage, key: ReplicaKey, state: &PartitionImage) -
     Ok(())
 }
 
-/// A backup must depend neither on a tier that was switched off, nor on the prefix from which the cluster was restored.
-fn has_own_tier(image: &MetadataImage, key: ReplicaKey, log: &LogBackup) -> bool {
+/// A backup must depend neither on a remote log whose tiering was switched off, nor on the prefix from which the cluster was restored.
+fn has_own_remote_log(image: &MetadataImage, key: ReplicaKey, log: &LogBackup) -> bool {
     log.tier
-        .is_none_or(|tier| image.is_tiered(key.topic) && tier.inherited_bytes == 0)
+        .is_none_or(|remote_log| image.is_tiered(key.topic) && remote_log.inherited_bytes == 0)
 }
 
 fn empty_log(key: ReplicaKey, state: &PartitionImage, end: Offset) -> LogBackup {

@@ -21,24 +21,27 @@ pub(crate) struct Log {
     /// The log's end when its leader was elected. The previous leader may have committed everything below it.
     pub(crate) epoch_start: Offset,
     /// The offsets of the recorded remote log.
-    pub(crate) tier: Option<Range<Offset>>,
-    /// The highest offset in an object of the tier that is known to be lost.
+    pub(crate) remote_log: Option<Range<Offset>>,
+    /// The highest offset in an object of the remote log that is known to be lost.
     pub(crate) last_lost: Option<Offset>,
-    /// Whether the store may have a longer tier, which the metadata have forgotten in a recovery.
+    /// Whether the store may have a longer remote log, which the metadata have forgotten in a recovery.
     pub(crate) may_have_more: bool,
 }
 
 impl Log {
-    /// The offsets that the backup copies. For earlier offsets, the backup references the tier.
+    /// The offsets that the backup copies. For earlier offsets, the backup references the remote log.
     pub(crate) fn judge(&self) -> Result<Range<Offset>, Objection> {
-        let start = self.tier.as_ref().map_or(self.local_start, |it| it.end);
+        let start = self
+            .remote_log
+            .as_ref()
+            .map_or(self.local_start, |it| it.end);
         let knows_committed = self.high_watermark >= self.epoch_start;
-        let continues_tier = (self.local_start..=self.high_watermark).contains(&start);
-        if self.may_have_more || !knows_committed || !continues_tier {
+        let continues_remote_log = (self.local_start..=self.high_watermark).contains(&start);
+        if self.may_have_more || !knows_committed || !continues_remote_log {
             return Err(Objection::Unsettled);
         }
-        if let Some(tier) = &self.tier
-            && self.last_lost >= Some(tier.start)
+        if let Some(remote_log) = &self.remote_log
+            && self.last_lost >= Some(remote_log.start)
         {
             return Err(Objection::Lost);
         }
@@ -65,7 +68,7 @@ mod tests {
             local_start: 10.into(),
             high_watermark: 20.into(),
             epoch_start: 20.into(),
-            tier: None,
+            remote_log: None,
             last_lost: None,
             may_have_more: false,
         }
@@ -73,7 +76,7 @@ mod tests {
 
     #[test]
     fn b1_a_copy_reaches_from_an_intact_tier_to_the_high_watermark() {
-        for (tier, last_lost, verdict) in [
+        for (remote_log, last_lost, verdict) in [
             (None, None, Ok(10..20)),
             (None, Some(15), Ok(10..20)),
             (Some(5..10), None, Ok(10..20)),
@@ -84,7 +87,7 @@ mod tests {
             (Some(5..15), Some(5_u32), Err(Objection::Lost)),
         ] {
             let log = Log {
-                tier: tier.map(offsets),
+                remote_log: remote_log.map(offsets),
                 last_lost: last_lost.map(Offset::from),
                 ..log()
             };

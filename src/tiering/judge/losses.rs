@@ -57,7 +57,7 @@ fn batch_at(records: &[u8], at: Offset) -> Option<BatchView<'_>> {
 
 /// Whether a backup may fill holes in this `generation`. A backup from a lost history may not,
 /// because it can have different records in the same leader epoch.
-pub(crate) const fn may_lend(backup: &Entry, generation: u64) -> bool {
+pub(crate) const fn may_fill_holes(backup: &Entry, generation: u64) -> bool {
     backup.recorded.is_some()
         || (backup.is_partial && is_same_history(backup.generation, generation))
 }
@@ -219,7 +219,7 @@ mod tests {
             let mut backup = Entry::default();
             backup.recorded = recorded;
             backup.is_partial = is_partial;
-            assert_eq!(may_lend(&backup, generation), expected, "{backup:?}");
+            assert_eq!(may_fill_holes(&backup, generation), expected, "{backup:?}");
         }
     }
 

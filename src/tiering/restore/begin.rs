@@ -18,7 +18,7 @@ use super::places::{self, Listed};
 use super::positions::Groups;
 use super::readers::Replays;
 use super::source::{Detail, Source};
-use crate::{Agent, damage, local};
+use crate::{Agent, damage, local_error};
 
 /// Starts restoring `topic` under `name`. If the same restore is already running, the caller only
 /// has to wait for it.
@@ -37,13 +37,13 @@ pub(crate) async fn begin(
         .find(|(it, _)| **it.name() == *name)
         .map(|(_, it)| (it.complete_at, it.source_id));
     let exists = || {
-        local(format!(
+        local_error(format!(
             "the topic {name} exists, and a restore never overwrites a topic: choose another name \
              with --as. If you were restoring it, that restore has finished"
         ))
     };
     if is_internal(topic) {
-        return Err(local(
+        return Err(local_error(
             "an internal topic comes back only with `ottla cluster restore`",
         ));
     } else if running.is_none() && image.topics().by_name(&name).is_some() {
@@ -82,7 +82,7 @@ pub(crate) async fn begin(
         });
     }
 
-    let _turn = agent.restores.turn.lock().await;
+    let _guard = agent.restores.positions_lock.lock().await;
     if running.is_none() {
         let restore = source.into_restore(id, name.clone())?;
         agent
@@ -100,7 +100,7 @@ pub(crate) async fn begin(
 }
 
 fn unusable(id: i64, reason: &dyn std::fmt::Display) -> Error {
-    local(format!(
+    local_error(format!(
         "backup {id} cannot be used: {reason}. Choose another one with --backup"
     ))
 }
@@ -115,7 +115,7 @@ async fn choose(
     let mut contents = Vec::new();
     let mut remarks = Vec::new();
     for backup in &backups {
-        let (content, remark) = look_into(backup, topic).await?;
+        let (content, remark) = inspect(backup, topic).await?;
         contents.push(content);
         remarks.push(match backup.place.earlier_url() {
             Some(url) => format!("{remark} (in the prefix {url})"),
@@ -148,14 +148,14 @@ async fn choose(
         Verdict::SeveralTopics(best) => {
             let choice =
                 |it: &usize| format!("--backup {} has {}", backups[*it].entry.id, remarks[*it]);
-            Err(local(format!(
+            Err(local_error(format!(
                 "the backups hold {} different topics named {topic}, so you must choose one: {}. \
                  `ottla backup list {topic}` shows all their backups",
                 best.len(),
                 sentences(&best.iter().map(choice).collect::<Vec<_>>())
             )))
         }
-        Verdict::Unproven(found) => Err(local(format!(
+        Verdict::Unproven(found) => Err(local_error(format!(
             "no backup in this cluster's own prefix has all records of {topic}. These backups in other \
              prefixes have them, but may belong to another cluster with the same id: {}. Check their \
              prefix with `ottla backup list {topic}`, and choose one with --backup",
@@ -176,13 +176,13 @@ async fn choose(
                         .to_owned(),
                 );
             }
-            Err(local(warnings.join("; ")))
+            Err(local_error(warnings.join("; ")))
         }
     }
 }
 
 /// Determines what the backup has under the name `topic`. Also returns a description for messages.
-async fn look_into(backup: &Listed, topic: &str) -> Result<(Content, String)> {
+async fn inspect(backup: &Listed, topic: &str) -> Result<(Content, String)> {
     let source = match backup.read().await.and_then(|it| Source::named(&it, topic)) {
         Ok(Some(source)) => source,
         Ok(None) => return Ok((Content::Absent, String::new())),
@@ -213,7 +213,7 @@ async fn check(
     let id = chosen.entry.id;
     let is_own = chosen.place.earlier_url().is_none();
     if !is_own && !agent.image().supports(Feature::Standby) {
-        return Err(local(format!(
+        return Err(local_error(format!(
             "backup {id} is in an earlier prefix, from which only feature level {} can restore: run `ottla cluster upgrade`",
             Feature::Standby.level()
         )));
@@ -266,8 +266,8 @@ impl Source {
             backup_ms,
             source_id: self.id.to_bytes(),
             name,
-            partition_count: self.partition_count.try_into().map_err(local)?,
-            replication_factor: self.replication_factor.try_into().map_err(local)?,
+            partition_count: self.partition_count.try_into().map_err(local_error)?,
+            replication_factor: self.replication_factor.try_into().map_err(local_error)?,
             leader_epoch: leader_epoch
                 .ok_or_else(|| unusable(backup_ms, &"the topic has no partitions"))?,
             settings: Vec::from_iter(self.settings),

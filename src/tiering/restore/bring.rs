@@ -27,7 +27,7 @@ use super::positions::Groups;
 use super::readers::Replays;
 use super::source::Source;
 use crate::steps::{Step, parsed};
-use crate::{Agent, local};
+use crate::{Agent, local_error};
 
 const GROUPS_AT_ONCE: usize = 16;
 
@@ -73,14 +73,14 @@ pub(super) struct Outcome {
 
 /// Resumes storing the positions, after a broker has failed or a command could not finish.
 pub(super) async fn resume(agent: &Agent, topic: TopicId, state: &MirroredTopic) -> Result<()> {
-    let _turn = agent.restores.turn.lock().await;
+    let _guard = agent.restores.positions_lock.lock().await;
     if !agent.image().awaits_positions(topic) {
         return Ok(());
     }
     let listed = places::of_restore(agent, state.complete_at).await?;
     let backup = listed.read().await?;
     let source = Source::with_id(&backup, state.source_id)?;
-    let source = source.ok_or_else(|| local("the backup does not have the topic"))?;
+    let source = source.ok_or_else(|| local_error("the backup does not have the topic"))?;
     let offsets = Source::of_groups(&backup)?;
     let found = Replays::default()
         .read(agent, &listed.place, &source, offsets.as_ref())
@@ -96,7 +96,7 @@ pub(super) async fn resume(agent: &Agent, topic: TopicId, state: &MirroredTopic)
     Ok(())
 }
 
-/// Stores the positions, and thaws the topic. The caller must hold `Restores::turn`.
+/// Stores the positions, and thaws the topic. The caller must hold `Restores::positions_lock`.
 pub(super) async fn bring(agent: &Agent, topic: TopicId, groups: &Groups) -> Result<Outcome> {
     // After the thaw, a group may have moved on from the position that it was given.
     let is_awaited = agent.image().awaits_positions(topic);
@@ -172,7 +172,7 @@ fn pack(topic: TopicId, id: &GroupId, positions: &Positions) -> Result<Vec<Parce
                     progress: Some(progress.clone()),
                     ..Stored::default()
                 };
-                let bytes = versioned::encode(&stored, PROGRESS_VERSION).map_err(local)?;
+                let bytes = versioned::encode(&stored, PROGRESS_VERSION).map_err(local_error)?;
                 parcels.push(Parcel {
                     progress: vec![(index.get(), bytes.to_vec())],
                     ..empty()
@@ -208,10 +208,10 @@ fn unpack(parcel: Parcel) -> Option<RestorePositions> {
 async fn deliver(agent: &Agent, id: &GroupId, step: &Step) -> Result<Reply> {
     let deadline = clock::uptime() + COORDINATOR_WITHIN;
     loop {
-        match ask_coordinator(agent, id, step).await {
+        match call_coordinator(agent, id, step).await {
             Ok(reply) => return Ok(reply),
             Err(error) if clock::uptime() > deadline => {
-                return Err(local(format!(
+                return Err(local_error(format!(
                     "the coordinator of the group {id} has not stored its positions: {error}"
                 )));
             }
@@ -220,7 +220,7 @@ async fn deliver(agent: &Agent, id: &GroupId, step: &Step) -> Result<Reply> {
     }
 }
 
-async fn ask_coordinator(agent: &Agent, id: &GroupId, step: &Step) -> Result<Reply> {
+async fn call_coordinator(agent: &Agent, id: &GroupId, step: &Step) -> Result<Reply> {
     let locate = || {
         agent
             .broker
@@ -232,19 +232,19 @@ async fn ask_coordinator(agent: &Agent, id: &GroupId, step: &Step) -> Result<Rep
         let mut client = relay::node_client(&agent.broker, &agent.carriers, COORDINATOR_WITHIN);
         Box::pin(client.coordinator(id.as_str()))
             .await
-            .map_err(local)?;
+            .map_err(local_error)?;
     }
     let coordinator = locate().and_then(|(_, leader)| leader);
-    let answer = agent.ask(coordinator.as_slice(), step).await.pop();
-    parsed(&answer.ok_or_else(|| local("the group has no coordinator"))??)
+    let answer = agent.send_step(coordinator.as_slice(), step).await.pop();
+    parsed(&answer.ok_or_else(|| local_error("the group has no coordinator"))??)
 }
 
 /// Passes a parcel to this broker's coordinator. An error means that the sender should try again.
 pub(crate) async fn accept(agent: &Agent, parcel: Parcel) -> Result<Reply> {
-    let restore = unpack(parcel).ok_or_else(|| local("the positions are invalid"))?;
+    let restore = unpack(parcel).ok_or_else(|| local_error("the positions are invalid"))?;
     let coordinators = &agent.broker.coordinators;
     let located = coordinators.locate(&agent.image(), restore.group.as_str());
-    let (partition, _) = located.ok_or_else(|| local(GroupError::NotCoordinator))?;
+    let (partition, _) = located.ok_or_else(|| local_error(GroupError::NotCoordinator))?;
     match coordinators.ask(partition, restore).answer().await {
         Ok(kept) => Ok(Reply::Stored {
             kept: kept.into_iter().map(PartitionIndex::get).collect(),
@@ -253,6 +253,6 @@ pub(crate) async fn accept(agent: &Agent, parcel: Parcel) -> Result<Reply> {
             Ok(Reply::Refused(format!("it is no longer a {kind} group")))
         }
         Err(error @ GroupError::TooLarge) => Ok(Reply::Refused(error.to_string())),
-        Err(error) => Err(local(error)),
+        Err(error) => Err(local_error(error)),
     }
 }

@@ -12,7 +12,7 @@ use ottla_remote::damage::Inspection;
 use super::places::{self, Listed, Place};
 use super::readers::Replays;
 use super::source::{Detail, Source};
-use crate::{Agent, damage, local};
+use crate::{Agent, damage, local_error};
 
 const BACKUPS_MAX: usize = 1000;
 
@@ -86,7 +86,7 @@ pub(crate) async fn list(agent: &Agent, name: &str, wanted: Option<i64>) -> Resu
     let mut backups = places::backups(agent, wanted, &mut warnings).await?;
     if let Some(id) = wanted.filter(|_| backups.is_empty()) {
         warnings.push(format!("there is no backup {id}: see `ottla backup list`"));
-        return Err(local(warnings.join("; ")));
+        return Err(local_error(warnings.join("; ")));
     }
     if backups.len() > BACKUPS_MAX {
         backups.truncate(BACKUPS_MAX);

@@ -12,7 +12,7 @@ use ottla_telemetry::clock;
 
 use super::places::Listed;
 use crate::partition::{Partition, offset};
-use crate::{Agent, local, rounds};
+use crate::{Agent, local_error, rounds};
 
 /// The leader appends about this much and then waits for its followers, which would otherwise fall out of the ISR.
 const APPEND_BYTES: usize = 1 << 20;
@@ -57,7 +57,7 @@ pub(super) async fn restore(
                 }
             }
             if end()? == before {
-                return Err(local(format!(
+                return Err(local_error(format!(
                     "the backup has no valid batch at offset {before}"
                 )));
             }
@@ -104,12 +104,12 @@ async fn abort_open_transactions(partition: &Partition, moment: WallMillis) -> R
                 marker,
                 moment,
             )
-            .map_err(local)?;
+            .map_err(local_error)?;
             let batch = builder
                 .base_offset(partition.view()?.log.log_end())
                 .leader_epoch(partition.epoch)
                 .build()
-                .map_err(local)?;
+                .map_err(local_error)?;
             take(partition, Step::Append(batch.into())).await?;
         }
     }
@@ -135,7 +135,7 @@ async fn take(partition: &Partition, step: Step) -> Result<()> {
     };
     taken.map_err(|error| match error {
         NotTaken::Outdated => Error::Outdated,
-        NotTaken::Disk(reason) | NotTaken::Invalid(reason) => local(reason),
+        NotTaken::Disk(reason) | NotTaken::Invalid(reason) => local_error(reason),
     })
 }
 
@@ -149,7 +149,7 @@ async fn committed(partition: &Partition) -> Result<Offset> {
         }
         tokio::time::sleep(COMMIT_POLL).await;
     }
-    Err(local(
+    Err(local_error(
         "its replicas do not confirm the records: see `ottla cluster health`",
     ))
 }

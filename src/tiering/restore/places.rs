@@ -19,7 +19,7 @@ use ottla_remote::name::{Directory, Kind};
 use ottla_remote::{Bucket, Cloud, Limits, Result};
 
 use crate::connection::Connection;
-use crate::{Agent, local, losses, transfers};
+use crate::{Agent, local_error, losses, transfers};
 
 /// The old store may be gone, which must not hold up a restore from the cluster's own backups for long.
 const SEARCH_WITHIN: Duration = Duration::from_secs(30);
@@ -101,7 +101,7 @@ pub(super) async fn backups(
         return Ok(all);
     }
     let searched = tokio::time::timeout(SEARCH_WITHIN, Box::pin(earlier(agent, warnings))).await;
-    match searched.unwrap_or_else(|_| Err(local("the store does not answer"))) {
+    match searched.unwrap_or_else(|_| Err(local_error("the store does not answer"))) {
         Ok(earlier) => all.extend(earlier.into_iter().filter(is_wanted)),
         Err(error) => warnings.push(format!(
             "the backups from before the restore of this cluster cannot be listed: {error}"
@@ -118,7 +118,7 @@ pub(super) async fn of_restore(agent: &Agent, id: i64) -> Result<Listed> {
         warnings.push(format!(
             "backup {id} was not found: if it is gone, delete the topic, and restore it from another backup"
         ));
-        local(warnings.join("; "))
+        local_error(warnings.join("; "))
     })
 }
 

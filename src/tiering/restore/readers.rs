@@ -16,7 +16,7 @@ use super::PARTITIONS_AT_ONCE;
 use super::places::Place;
 use super::positions::{self, Groups};
 use super::source::Source;
-use crate::{Agent, aside};
+use crate::{Agent, run_blocking};
 
 /// What a backup says about a topic's groups.
 #[derive(Default)]
@@ -113,7 +113,7 @@ async fn replay(
     let mut readers = usable.map_or_else(|| Readers::of(topic.id, &topic.name), |it| it.readers);
     for (directory, chunk) in chunks.into_iter().skip(skipped) {
         let bytes = place.read_chunk(agent, directory, &chunk).await?;
-        readers = match aside(move || Ok(apply(readers, &bytes))).await? {
+        readers = match run_blocking(move || Ok(apply(readers, &bytes))).await? {
             Ok(readers) => readers,
             Err(error) => return Ok(Err(format!("{error:#}"))),
         };

@@ -56,12 +56,12 @@ fn nothing() -> Reports {
 }
 
 /// Reports in which the leader of `epoch` has cut the log at offset 20.
-fn cut_in(epoch: u16, tier: Option<RemoteLog>) -> Reports {
+fn cut_in(epoch: u16, remote_log: Option<RemoteLog>) -> Reports {
     let log = LogBackup {
         topic: KEY.topic.to_bytes(),
         partition: 0,
         leader_epoch: epoch.into(),
-        tier,
+        tier: remote_log,
         copy: RemoteLog::empty_at(20),
     };
     Reports {
@@ -143,11 +143,11 @@ fn b2_a_backup_shares_only_a_tier_that_the_cluster_keeps_in_its_own_prefix() {
     ];
     for (switches, inherited_bytes, expected) in cases {
         let image = image("t", 1, 3, switches);
-        let tier = RemoteLog {
+        let remote_log = RemoteLog {
             inherited_bytes,
             ..RemoteLog::default()
         };
-        assert_verdict(&cut_in(3, Some(tier)).judge(&image, &image), expected);
+        assert_verdict(&cut_in(3, Some(remote_log)).judge(&image, &image), expected);
     }
 }
 
@@ -202,11 +202,11 @@ fn the_metadata_show_an_offline_or_inherited_partition_before_any_upload() {
     let offline = image("t", -1, 3, &[]);
     assert_eq!(known_lacks(&offline), ["t-0 (it has no leader)"]);
     let mut restored = image("t", 1, 3, &[TIERING]);
-    let tier = RemoteLog {
+    let remote_log = RemoteLog {
         inherited_bytes: 1,
         ..RemoteLog::default()
     };
-    let record = Record::of_remote_log((KEY.topic, KEY.partition), tier);
+    let record = Record::of_remote_log((KEY.topic, KEY.partition), remote_log);
     restored.apply_records(&[record]).unwrap();
     assert!(known_lacks(&restored)[0].contains("still copying"));
 }

@@ -1,6 +1,6 @@
 //! Looks in the backups for records that no replica has any more.
 //!
-//! A backup lends a batch only if it is from the same topic id, and the local log has the batch's leader epoch at its offset.
+//! A backup supplies a batch only if it is from the same topic id, and the local log has the batch's leader epoch at its offset.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,19 +19,19 @@ use ottla_replica::view::View;
 use ottla_storage::batch::{BatchView, Batches};
 use ottla_storage::{Excerpt, LogView, Offset};
 
-use super::judge::losses::{Cleaning, may_lend};
+use super::judge::losses::{Cleaning, may_fill_holes};
 use super::losses::read_chunk;
 use super::partition::offset;
-use super::{Agent, aside, local};
+use super::{Agent, local_error, run_blocking};
 
 /// The ranges of offsets that no backup has, as a map from partition and start to end. They are
 /// cached, because a later backup cannot have them either.
 #[derive(Default)]
-pub(super) struct Lender(RefCell<BTreeMap<(ReplicaKey, Offset), Offset>>);
+pub(super) struct LackingRanges(RefCell<BTreeMap<(ReplicaKey, Offset), Offset>>);
 
 /// Returns the first records of a hole, or else the next offset from which a backup may have
 /// records. `None` means that there are no backups.
-pub(super) async fn lend(
+pub(super) async fn supply_patch(
     agent: &Agent,
     key: ReplicaKey,
     hole: Range<Offset>,
@@ -39,9 +39,9 @@ pub(super) async fn lend(
 ) -> Result<Option<Lent>> {
     let (image, searched) = (agent.image(), (key, hole.start));
     if is_ordered {
-        agent.lender.0.borrow_mut().remove(&searched);
+        agent.lacking_ranges.0.borrow_mut().remove(&searched);
     }
-    if let Some(&until) = agent.lender.0.borrow().get(&searched) {
+    if let Some(&until) = agent.lacking_ranges.0.borrow().get(&searched) {
         return Ok(Some(Lent::Lacks {
             until: until.min(hole.end),
         }));
@@ -60,7 +60,7 @@ pub(super) async fn lend(
     let search = Search {
         agent,
         bucket: &connection.bucket,
-        log: log.ok_or_else(|| local("the log is not open"))?,
+        log: log.ok_or_else(|| local_error("the log is not open"))?,
         hole,
         is_compacted: partition_config(agent.broker.here(), &image, key)
             .cleanup
@@ -75,7 +75,7 @@ pub(super) async fn lend(
         .await?
         .iter()
         .rev()
-        .filter(|it| may_lend(it, generation))
+        .filter(|it| may_fill_holes(it, generation))
     {
         let found = async {
             let (backup, _) = entry.read(search.bucket).await?;
@@ -101,7 +101,7 @@ pub(super) async fn lend(
             found => return found,
         }
     }
-    agent.lender.0.borrow_mut().insert(searched, until);
+    agent.lacking_ranges.0.borrow_mut().insert(searched, until);
     Ok(Some(Lent::Lacks { until }))
 }
 
@@ -171,7 +171,7 @@ impl Search<'_> {
         let hole_end = self.hole.end;
         let has_gaps_from = async |start| {
             let log = self.log.clone();
-            aside(move || log.has_gaps(start..log.log_end()).map_err(local)).await
+            run_blocking(move || log.has_gaps(start..log.log_end()).map_err(local_error)).await
         };
         if copy_end < hole_end {
             return Ok(Cleaning::Unknown {
@@ -192,7 +192,7 @@ impl Search<'_> {
                 .map(|it| it.bytes().len() as u64);
             backup_bytes = rest.chain(later.map(|it| it.extent.bytes)).sum::<u64>();
             let log = self.log.clone();
-            let measured = aside(move || Ok(log.measure(hole_end..copy_end))).await?;
+            let measured = run_blocking(move || Ok(log.measure(hole_end..copy_end))).await?;
             local_bytes = measured.map(|(bytes, _)| bytes);
         }
         Ok(Cleaning::Gaps {
