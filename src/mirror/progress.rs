@@ -335,6 +335,7 @@ impl Progress {
     }
 
     fn set_aside(&self, from: Offset, log: &Log) -> Verdict {
+        debug_assert!(from < log.end, "the cut must remove a record");
         if log.remote_end > Some(from) {
             return Err(format!(
                 "the records from offset {from} on never reached the source, and tiered storage \

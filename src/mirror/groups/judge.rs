@@ -113,6 +113,7 @@ pub(super) fn judge(mut pair: Pair<'_>, rules: &Rules<'_>) -> Result<Changes, Ob
 /// Whether the local group has only offsets that the mirror has stored, so that deleting it loses
 /// nothing else.
 fn is_mere_copy(group: &Group, rules: &Rules<'_>) -> bool {
+    debug_assert!(rules.mode != Mode::Standby, "a standby replaces any group");
     let was_used = group.has_had_members && rules.mode == Mode::Ordinary;
     let is_copied = |key: &TopicPartition, position: &Position| {
         rules.followed.contains(key.topic.as_str()) && !position.is_from_consumer && !was_used

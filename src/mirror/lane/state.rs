@@ -329,6 +329,7 @@ impl State {
 
     /// Returns the reason to report if a lagging copy has not advanced for too long.
     fn standstill(&self, seen: &Observed) -> Option<&'static str> {
+        debug_assert!(self.has_agreed(), "a connecting lane cannot advance");
         let was_left_out = seen
             .had_room_at
             .is_some_and(|at| at.millis_since(self.advanced_at) > STANDSTILL_MS_MAX);
