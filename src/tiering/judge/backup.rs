@@ -157,6 +157,7 @@ impl Reports {
 
     /// A transaction is whole only if its coordinator sent no marker while the logs were cut.
     fn check_held(&self, key: ReplicaKey, state: &PartitionImage) -> Result<(), Lack> {
+        debug_assert!(state.leader.is_some(), "`check_ready` must have passed");
         let coordinator = (key.partition, state.leader_epoch);
         if !self.held.contains(&coordinator) || self.lapsed.contains(&coordinator) {
             return Err(Lack::Unheld);
