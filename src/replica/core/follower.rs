@@ -42,6 +42,7 @@ impl Follower {
 
     /// Applies a metadata update within the current leader epoch. An update with an older partition epoch is ignored.
     pub(crate) fn update_metadata(&mut self, following: FollowerMetadata) {
+        debug_assert_eq!(following.leader_epoch, self.following.leader_epoch);
         if following.partition_epoch >= self.following.partition_epoch {
             self.following = following;
         }

@@ -54,11 +54,13 @@ impl Isr {
 
     /// Records that the leader has proposed `members` at the partition epoch `at`.
     pub(crate) fn propose(&mut self, at: PartitionEpoch, members: BTreeSet<BrokerId>) {
+        debug_assert!(self.pending.is_none(), "a proposal is already pending");
         self.pending = Some((at, members));
     }
 
     /// Drops a proposal that the controller has certainly not applied. Returns the replicas that the proposal would have added.
     pub(crate) fn discard_proposal(&mut self) -> BTreeSet<BrokerId> {
+        debug_assert!(self.pending.is_some(), "no proposal is pending");
         let proposed = self.pending.take().map(|(_, members)| members);
         &proposed.unwrap_or_default() - &self.committed
     }

@@ -281,6 +281,8 @@ impl ReplicaFacts {
         following: FollowerMetadata,
         committed: Offset,
     ) -> Result<RemovedDataHandling, RemovalRefusal> {
+        debug_assert!(matches!(self.role_state, RoleState::Follows { .. }));
+        debug_assert_eq!(self.check_invariants(), Ok(()));
         let is_overruled = self.last_epoch < following.unclean_epoch;
         let is_committed = to.max(self.bounds.start) < committed;
         // Records above the high watermark are saved too if they may have been acknowledged, because the high watermark can be stale after

@@ -45,6 +45,10 @@ struct PendingRequests(BTreeMap<(Offset, RequestTicket), MonoMillis>);
 
 impl PendingRequests {
     fn add(&mut self, end: Offset, ticket: RequestTicket, deadline: MonoMillis) {
+        debug_assert!(
+            !self.0.contains_key(&(end, ticket)),
+            "a request waits only once"
+        );
         self.0.insert((end, ticket), deadline);
     }
 
@@ -142,6 +146,10 @@ impl Leader {
         leadership: LeaderMetadata,
         bounds: LogBounds,
     ) -> Self {
+        debug_assert!(
+            leadership.leader_epoch > self.epoch,
+            "R5: the epoch must be a later one"
+        );
         let high_watermark = self.high_watermark();
         self.set_handover(now, leadership.is_handing_over);
         let mut next = Self::new(now, self.me, leadership, bounds, high_watermark);
@@ -185,6 +193,7 @@ impl Leader {
     /// Applies metadata from the same leader epoch. A newer partition epoch replaces the ISR and resolves any pending ISR proposal.
     /// Otherwise the ISR is left unchanged, because the leader already knows an ISR that is at least as recent.
     pub(crate) fn apply_metadata(&mut self, now: MonoMillis, leadership: LeaderMetadata) {
+        debug_assert_eq!(leadership.leader_epoch, self.epoch);
         if leadership.partition_epoch >= self.partition_epoch {
             // Take this flag even if the partition epoch is not new. The leader may have learned the epoch from the controller's
             // answer to an ISR proposal, and that answer does not include the flag.
@@ -298,6 +307,7 @@ impl Leader {
 
     /// Proposes adding the follower to the ISR, if it is eligible and has caught up, and no other proposal is pending.
     fn maybe_expand_isr(&mut self, follower: BrokerId, effects: &mut Effects) {
+        debug_assert_ne!(follower, self.me);
         let Some(progress) = self.followers.get(&follower) else {
             return;
         };
