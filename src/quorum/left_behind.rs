@@ -52,7 +52,7 @@ impl MembersWithNewAddress {
 
     /// Returns the ids of the members whose addresses have changed. A member is left out if it answers with the same `Hello` at its old and
     /// its new address, because the two addresses are then just two names for the same node.
-    pub async fn probe_and_return_confirmed_ids(self) -> BTreeSet<NodeId> {
+    pub async fn confirm_by_probing(self) -> BTreeSet<NodeId> {
         let mut nodes = BTreeSet::new();
         for (node, stored) in &self.stored {
             if !self.answers_at_both_addresses(*node, stored).await {

@@ -42,10 +42,7 @@ impl StoredRegistrations {
     /// Gives up after the session timeout (`session`) plus `FENCING_DELAY_MAX`. A broker that is still unfenced by then must be sending
     /// heartbeats to this cluster, so its registration is valid.
     pub(super) async fn wait_until_superseded(mut self, metadata: Publisher, session: Duration) {
-        let nodes = self
-            .members_with_new_address
-            .probe_and_return_confirmed_ids()
-            .await;
+        let nodes = self.members_with_new_address.confirm_by_probing().await;
         self.epochs.retain(|id, _| nodes.contains(&node_id(*id)));
         let is_any_active = || {
             let image = metadata.image();
