@@ -24,12 +24,14 @@ fuzz_target!(|input: &[u8]| {
         return;
     };
     let (first, second) = stream.split_at(usize::from(*cut_at).min(stream.len()));
-    let (mut frames, mut received) = (Vec::new(), BytesMut::from(first));
+    let mut frames = Vec::new();
+    let mut received = BytesMut::from(first);
     let early = take(&mut received, &mut frames);
     received.extend_from_slice(second);
     let ended = early.and_then(|()| take(&mut received, &mut frames));
 
-    let (mut whole_frames, mut whole) = (Vec::new(), BytesMut::from(stream));
+    let mut whole_frames = Vec::new();
+    let mut whole = BytesMut::from(stream);
     assert_eq!(ended, take(&mut whole, &mut whole_frames));
     assert_eq!(frames, whole_frames);
     frames.iter().for_each(|frame| read(frame));

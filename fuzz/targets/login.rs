@@ -16,7 +16,8 @@ fuzz_target!(|input: &[u8]| {
         Bearer::parse(&message);
     }
     let mut lines = input.splitn(2, |byte| *byte == b'\n');
-    let (first, last) = (lines.next().unwrap(), lines.next().unwrap_or_default());
+    let first = lines.next().unwrap();
+    let last = lines.next().unwrap_or_default();
     let hash = ScramHash::ALL[input.len() % 2];
     let salted = || SaltedPassword::from_bytes(hash, vec![7; 32]);
     for first in [first.to_vec(), [b"n,,n=u,r=c", first].concat()] {

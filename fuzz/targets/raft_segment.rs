@@ -36,7 +36,9 @@ fuzz_target!(|input: &[u8]| {
 
 /// Writes sequences, chains and checksums as a writer would have.
 fn seal_frames(bytes: &mut [u8]) {
-    let (mut at, mut sequence, mut chain) = (0, 1_u64, 0_u32);
+    let mut at = 0;
+    let mut sequence = 1_u64;
+    let mut chain = 0_u32;
     while let Some(header) = bytes.get(at..at + HEADER) {
         let size = u32::from_le_bytes(header[8..12].try_into().expect("four bytes")) as usize;
         let Some(end) = at

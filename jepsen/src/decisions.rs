@@ -55,7 +55,8 @@ pub(crate) fn check(
                 .and_then(|()| check_elr(old, new, minimum(&image, *topic), keeps_its_data))
                 .map_err(|what| {
                     let name = next.topics().by_id(*topic).map_or("", |one| one.name());
-                    let (old, new) = (state(old), state(new));
+                    let old = state(old);
+                    let new = state(new);
                     format!("{what}: {name}-{}: {old} -> {new}", index.get())
                 })?;
         }

@@ -82,7 +82,8 @@ pub fn run(options: Options) -> Result<()> {
 
 async fn serve(options: Options) -> Result<()> {
     let mut orders = orders().context("start a thread")?;
-    let (groups, members) = (options.groups, options.members);
+    let groups = options.groups;
+    let members = options.members;
     let shared = Rc::new(Shared::new(options).await?);
     for group in 0..groups {
         for place in 0..members {

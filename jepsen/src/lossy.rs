@@ -264,7 +264,8 @@ impl LossyDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.faults.before_change(from);
-        let (from_names, to_names) = (self.names_to(from)?, self.names_to(to)?);
+        let from_names = self.names_to(from)?;
+        let to_names = self.names_to(to)?;
         let mut state = self.state.lock();
         fs::rename(from, to)?;
         state.tree.rename(&from_names, &to_names)

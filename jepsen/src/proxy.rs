@@ -155,8 +155,11 @@ async fn serve(door: Door, cuts: watch::Receiver<BTreeSet<Link>>, ask: mpsc::Sen
             continue;
         };
         let ends = Ends { opener, door: own };
-        let (cuts, ask) = (cuts.clone(), ask.clone());
-        let (node, behind, has_records) = (door.node, door.behind, door.has_records);
+        let cuts = cuts.clone();
+        let ask = ask.clone();
+        let node = door.node;
+        let behind = door.behind;
+        let has_records = door.has_records;
         tokio::spawn(async move {
             let (answer, answered) = oneshot::channel();
             let asked = ask.send((ends, answer)).await;

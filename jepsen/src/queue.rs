@@ -48,7 +48,8 @@ impl Delivery<'_> {
     /// shows that its session lasted that long.
     fn held_until(&self) -> Duration {
         let began = |attempt: &Attempt| Duration::from_nanos(attempt.invoked.time);
-        let (mut locked, mut until) = (began(self.borrowed), Duration::ZERO);
+        let mut locked = began(self.borrowed);
+        let mut until = Duration::ZERO;
         for (_, attempt) in &self.acknowledged {
             if attempt.outcome == Outcome::Info {
                 break;

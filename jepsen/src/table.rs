@@ -60,7 +60,8 @@ impl Table {
             epoch: self.epoch,
             base_sequence: Sequence::from_wire(self.sequence),
         };
-        let (sequence, keys) = (self.sequence, self.keys);
+        let sequence = self.sequence;
+        let keys = self.keys;
         let pending = self.pending.get_or_insert_with(|| {
             let (key, value) = draw(&sequence.to_string(), keys, rng);
             let batch = record(Some(stamp), now, key, value.as_deref());

@@ -40,7 +40,9 @@ fn write(disk: &LossyDisk, path: &Path, bytes: &[u8], at: u64, synced: bool) {
 fn unsynced_bytes_and_names_are_gone_and_synced_ones_stay() {
     let lab = Lab::new();
     let disk = lab.power_on();
-    let (kept, nameless, late) = (lab.live("kept"), lab.live("nameless"), lab.live("late"));
+    let kept = lab.live("kept");
+    let nameless = lab.live("nameless");
+    let late = lab.live("late");
     write(&disk, &kept, b"synced", 0, true);
     Fs::sync_dir(&disk, &lab.live("")).unwrap();
     write(&disk, &kept, b" not", 6, false);
@@ -122,7 +124,8 @@ fn a_directory_is_there_once_it_was_made() {
 #[test]
 fn a_directory_is_renamed_or_removed_when_its_parent_is_synced() {
     let lab = Lab::new();
-    let (old, new) = (lab.live("t-0"), lab.live("t-0-delete"));
+    let old = lab.live("t-0");
+    let new = lab.live("t-0-delete");
     let disk = lab.power_on();
     Fs::create_dir(&disk, &old).unwrap();
     write(&disk, &old.join("log"), b"data", 0, true);

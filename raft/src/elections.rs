@@ -67,7 +67,8 @@ impl ElectionDriver {
         &self,
         engine: &Engine,
     ) -> Result<(ServerState, VoterStatus), FatalEngineError> {
-        let (node, directory) = (self.node, self.directory);
+        let node = self.node;
+        let directory = self.directory;
         let look = engine.with_raft_state(move |state| {
             let membership = state.membership_state.effective().membership();
             (

@@ -44,7 +44,8 @@ impl Raft {
     ///
     /// The node has stopped.
     pub async fn erase_history(&self) -> Result<(), Fatal> {
-        let (log, failed) = (&self.inner.log, |error| Fatal(Arc::new(error)));
+        let log = &self.inner.log;
+        let failed = |error| Fatal(Arc::new(error));
         while !log.ensure_next_segment().await {
             self.wait_for_next_poll().await?;
         }

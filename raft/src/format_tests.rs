@@ -150,7 +150,8 @@ fn rpc_requests_and_responses_match_their_golden_files() {
         membership: sample_membership(),
         id: "5-13".to_owned(),
     };
-    let (previous, committed) = (Some(log_id(4, 9)), Some(log_id(4, 8)));
+    let previous = Some(log_id(4, 9));
+    let committed = Some(log_id(4, 8));
     let data = b"a piece".to_vec();
     let calls = [
         (
@@ -189,7 +190,8 @@ fn rpc_requests_and_responses_match_their_golden_files() {
         assert_eq!(rpc::decode_request(&golden), Ok(request));
         assert_eq!(rpc::decode_response(&golden), Err(Refusal::Malformed));
     }
-    let (expected, found) = (("5-13".to_owned(), 7), ("4-9".to_owned(), 0));
+    let expected = ("5-13".to_owned(), 7);
+    let found = ("4-9".to_owned(), 0);
     let answers = [
         ("refused", Answer::Refused(Refusal::NotAddressed)),
         ("append", Answer::Append(AppendAnswer::Success)),

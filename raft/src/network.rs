@@ -180,7 +180,8 @@ fn is_observer(server: &ServerMetrics, node: NodeId) -> bool {
 
 impl Connection {
     async fn send_heartbeat(&mut self, vote: &Vote, call: Call) -> Result<Answer, CallError> {
-        let (peer_client, peer) = (&self.peer_client, self.peer_client.peer.id);
+        let peer_client = &self.peer_client;
+        let peer = self.peer_client.peer.id;
         if let Some(mut server) = peer_client.network.server.get().cloned() {
             let is_voter = async {
                 while is_observer(&server.borrow_and_update(), peer)

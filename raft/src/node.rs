@@ -145,7 +145,8 @@ impl Raft {
         let snapshots = SnapshotStore::open(Arc::clone(&fs), dir.join(SNAPSHOTS_DIR), config.io)?;
         let coverage = snapshots.watch_status();
         let machine = StateMachineAdapter::open(machine, snapshots.clone(), &config)?;
-        let (applied, snapshot_due) = (machine.watch_applied_index(), machine.watch_snapshot_due());
+        let applied = machine.watch_applied_index();
+        let snapshot_due = machine.watch_snapshot_due();
         let log = LogStore::open(&fs, dir.join(LOG_DIR), &config, Some(coverage))?;
         let covered = machine.last_applied().map(|id| id.index);
         repair::check_snapshot_includes_purged_entries(&dir, log.last_purged_index(), covered)?;

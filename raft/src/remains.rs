@@ -134,7 +134,8 @@ impl Remains {
             .log
             .highest_term()
             .max(self.last.map_or(0, |(term, _)| term.0));
-        let (term, index) = (seen.saturating_add(RECOVERY_TERM_INCREMENT), self.end);
+        let term = seen.saturating_add(RECOVERY_TERM_INCREMENT);
+        let index = self.end;
         let first = Some(LogIdRecord { term, index });
         let meta = SnapshotMetaRecord {
             last: first,
@@ -149,7 +150,8 @@ impl Remains {
             },
             id: format!("{term}-{index}"),
         };
-        let (snapshots, log) = (dir.join(SNAPSHOTS_DIR), dir.join(LOG_DIR));
+        let snapshots = dir.join(SNAPSHOTS_DIR);
+        let log = dir.join(LOG_DIR);
         for dir in [dir, &snapshots, &log] {
             fs.create_dir(dir)?;
         }

@@ -88,7 +88,8 @@ impl RaftInner {
             return false;
         }
         self.elections.election_timer.restart();
-        let (engine, timing) = (self.engine.clone(), self.config.timing);
+        let engine = self.engine.clone();
+        let timing = self.config.timing;
         tokio::spawn(async move {
             // Ignore the result of `elect`, here and below. It fails only if openraft has stopped.
             drop(engine.trigger().elect(false).await);

@@ -102,7 +102,8 @@ pub fn plan(
 ) -> Result<Vec<Move>, TooFewBrokers> {
     let mut loads = Loads::new(places, partitions);
     for (position, partition) in partitions.iter().enumerate() {
-        let (factor, there) = (partition.factor, loads.room_for(position));
+        let factor = partition.factor;
+        let there = loads.room_for(position);
         if factor > there {
             return Err(TooFewBrokers {
                 partition: position,

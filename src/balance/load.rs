@@ -219,7 +219,8 @@ impl<'a> Loads<'a> {
             // At best the one is larger by half of the gap.
             let taken = self.nearest_in_size(other, full, size.saturating_sub(gap / 2))?;
             let smaller = self.size(taken);
-            let (copied, closed) = (size + smaller, 2 * size.checked_sub(smaller)?);
+            let copied = size + smaller;
+            let closed = 2 * size.checked_sub(smaller)?;
             let left = gap.abs_diff(closed);
             (left < gap && copied <= 4 * (gap - left)).then_some((left, copied, *given, taken))
         });

@@ -27,7 +27,8 @@ impl Standing {
         let Some((giver, taker)) = giver.zip(added.min_by_key(|id| count(id))) else {
             return Some("another preferred leader".to_owned());
         };
-        let (more, fewer) = (count(giver), count(taker));
+        let more = count(giver);
+        let fewer = count(taker);
         (more > fewer + 1)
             .then(|| format!("broker {giver} has {more} replicas, broker {taker} has {fewer}"))
     }

@@ -77,7 +77,8 @@ fn queue_proposal(waiting: &mut PendingProposals, proposal: IsrProposal) {
 /// Returns the proposals for the next request. Obsolete proposals are dropped, and their replicas learn the outcome from the metadata.
 fn take_next_proposals(broker: &Broker, waiting: &mut PendingProposals) -> Vec<IsrProposal> {
     let image = broker.metadata.image();
-    let (mut batch, mut over) = (Vec::new(), Vec::new());
+    let mut batch = Vec::new();
+    let mut over = Vec::new();
     for (key, proposal) in &*waiting {
         if batch.len() == PROPOSALS_PER_REQUEST_MAX {
             break;

@@ -288,7 +288,8 @@ impl<'a> ConfigCache<'a> {
     }
 
     fn config_of(&mut self, topic: TopicId, partition: &PartitionImage) -> Rc<TopicConfig> {
-        let (here, image) = (self.here, self.image);
+        let here = self.here;
+        let image = self.image;
         let is_special = image.topic_overrides(topic).is_some()
             || image.mirrors().topic(topic).is_some()
             || image.inherits_durability(topic);
@@ -305,7 +306,8 @@ impl<'a> ConfigCache<'a> {
 }
 
 fn apply_partition_changes(configs: &mut ConfigCache<'_>, delta: &MetadataDelta) {
-    let (here, image) = (configs.here, configs.image);
+    let here = configs.here;
+    let image = configs.image;
     let mut own = Vec::new();
     for ((topic, partition), change) in &delta.partitions {
         let Some(named) = image
@@ -422,7 +424,8 @@ fn changes_broker_config(broker: BrokerId, delta: &MetadataDelta) -> bool {
 }
 
 fn reconfigure_replicas(configs: &mut ConfigCache<'_>, delta: &MetadataDelta) {
-    let (here, image) = (configs.here, configs.image);
+    let here = configs.here;
+    let image = configs.image;
     // Reconfigure all topics if the defaults of the cluster or of any broker have changed. Even another broker's defaults matter: where
     // the brokers' defaults differ, topics use the value that retains the most data (invariant N2).
     let is_default =

@@ -92,7 +92,8 @@ impl Reports {
     /// Drops the reports that the controller no longer needs, because `image` shows the replica in the reported directory or not at all.
     /// The scan stops once it has seen enough due reports to fill one request. Otherwise each request would rescan a long backlog.
     pub fn forget_what_is_over(&mut self, image: &MetadataImage, me: BrokerId) {
-        let (mut over, mut due) = (Vec::new(), 0);
+        let mut over = Vec::new();
+        let mut due = 0;
         for (key, report) in &self.0 {
             let topic = image.topics().by_id(key.topic);
             let partition = topic.and_then(|topic| topic.partition(key.partition));

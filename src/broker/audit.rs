@@ -53,7 +53,8 @@ fn is_marker_from_coordinator(cx: &Context) -> bool {
     if cx.api != ApiKey::WriteTxnMarkers {
         return false;
     }
-    let (broker, connection) = (&cx.broker, &cx.connection);
+    let broker = &cx.broker;
+    let connection = &cx.connection;
     let has_own_user = match &broker.security.to_brokers.login {
         Some(Login::Password(own)) => {
             principal::user_name(&connection.principal) == Some(&own.user)

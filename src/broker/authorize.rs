@@ -106,7 +106,8 @@ pub fn has_authorizer(cx: &Context) -> bool {
 pub fn sight(cx: &Context) -> Option<Sight> {
     has_authorizer(cx).then(|| {
         let security = cx.broker.security.clone();
-        let (principal, address) = (cx.connection.principal.clone(), cx.connection.peer.ip());
+        let principal = cx.connection.principal.clone();
+        let address = cx.connection.peer.ip();
         Sight::new(move |topic| {
             let caller = Caller {
                 principal: &principal,

@@ -103,10 +103,8 @@ fn find_replica(broker: &Broker, position: &Position) -> Option<Arc<Replica>> {
 
 /// Starts opening each closed log that has records at or after a consumer's position, and waits a limited time for these logs to open.
 fn open_logs_with_backlog(broker: &Broker, positions: &[Position]) {
-    let (image, deadline) = (
-        broker.metadata.image(),
-        clock::uptime() + STORAGE_WAIT_TIMEOUT,
-    );
+    let image = broker.metadata.image();
+    let deadline = clock::uptime() + STORAGE_WAIT_TIMEOUT;
     let is_closed = |replica: &Arc<Replica>| matches!(**replica.view(), View::Closed);
     let unread = |position: &Position| {
         let replica = find_replica(broker, position).filter(is_closed)?;

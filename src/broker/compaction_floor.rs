@@ -36,7 +36,8 @@ type CleanedOffsets = BTreeMap<ReplicaKey, Offset>;
 pub async fn run(broker: Arc<Broker>) {
     let mut settings = broker.live.subscribe();
     let mut answers: BTreeMap<BrokerId, CleanedOffsets> = BTreeMap::new();
-    let (mut requests, mut awaited) = (JoinSet::new(), BTreeSet::new());
+    let mut requests = JoinSet::new();
+    let mut awaited = BTreeSet::new();
     let mut asked_at = None;
     loop {
         let backoff = settings

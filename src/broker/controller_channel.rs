@@ -231,7 +231,8 @@ impl ControllerChannel {
         body: Vec<u8>,
         within: Duration,
     ) -> Option<Vec<u8>> {
-        let (inner, quorum) = (Arc::clone(&self.0), self.0.quorum.metrics());
+        let inner = Arc::clone(&self.0);
+        let quorum = self.0.quorum.metrics();
         let (_, member) = members::voters_and_observers(&quorum).find(|(id, _)| *id == to)?;
         let peer = Peer {
             id: members::node_id(to),

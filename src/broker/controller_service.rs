@@ -247,7 +247,8 @@ impl ControllerService {
         &self,
         call: &BrokerCall<'_>,
     ) -> Result<AcceptedBrokerAndResponse, CallRefusal> {
-        let (key, version) = (call.api_key, call.api_version);
+        let key = call.api_key;
+        let version = call.api_version;
         let api = ControllerApi::from_code(key).filter(|api| api.served().contains(version));
         let mut reader = Reader::new(call.message);
         match api.ok_or(CallRefusal::UnknownApi { key, version })? {

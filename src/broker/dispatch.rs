@@ -102,7 +102,8 @@ impl Service for Dispatcher {
             Some(api) => RequestKind::Api(api),
             None => return,
         };
-        let (peer, client_id) = (self.connection.peer, self.client_id.borrow());
+        let peer = self.connection.peer;
+        let client_id = self.client_id.borrow();
         self.broker
             .metrics
             .record_request(kind, served, peer, client_id.as_deref());
@@ -360,10 +361,8 @@ fn is_login_the_only_access_control(broker: &Broker) -> bool {
     }
     // A controller-only node has no client listeners, so it checks the brokers' endpoints in the metadata. An endpoint does not say
     // whether a TLS listener requires client certificates, so assume that it does.
-    let (image, plain) = (
-        broker.metadata.image(),
-        SecurityProtocol::Plaintext.wire_code(),
-    );
+    let image = broker.metadata.image();
+    let plain = SecurityProtocol::Plaintext.wire_code();
     let mut endpoints = image
         .brokers()
         .iter()

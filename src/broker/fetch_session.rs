@@ -223,10 +223,8 @@ impl Visit {
     fn for_full_request(session: Arc<Mutex<Session>>, ask: &SessionAsk) -> (Self, usize) {
         let mut locked = session.lock();
         locked.partitions.replace_all(&ask.partitions);
-        let (number, size) = (
-            locked.queue.latest_fetch_number(),
-            locked.partitions.memory_bytes(),
-        );
+        let number = locked.queue.latest_fetch_number();
+        let size = locked.partitions.memory_bytes();
         drop(locked);
         (Self { session, number }, size)
     }
@@ -318,7 +316,8 @@ impl SessionCache {
     }
 
     fn with_limits(limits: Limits) -> Self {
-        let (slots, size) = (BTreeMap::new(), 0);
+        let slots = BTreeMap::new();
+        let size = 0;
         Self {
             limits,
             slots,
@@ -473,7 +472,8 @@ impl SessionCache {
 
     /// Evicts sessions until `new` fits. Returns `false` if it cannot be made to fit.
     fn make_room(&mut self, now: MonoMillis, new: &CachedSession) -> bool {
-        let (size, limits) = (new.size, self.limits);
+        let size = new.size;
+        let limits = self.limits;
         if size > limits.session_bytes || size > limits.cache_bytes {
             return false;
         }

@@ -135,7 +135,8 @@ async fn purge_topic_to_free_disk_space(broker: &Broker, dir: &LogDir, deletion:
     };
     let change = AlterKeptTopics::Purge(deletion.id, clock::wall());
     let asked = alter_deleted_topic(broker, change, request, |_| true, |told| told.error_code);
-    let (topic, dir) = (&deletion.name, dir.path().display());
+    let topic = &deletion.name;
+    let dir = dir.path().display();
     match asked.await {
         Ok(code) if !code.is_error() => tracing::warn!(
             %topic,

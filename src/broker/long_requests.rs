@@ -169,7 +169,8 @@ impl PoolThread {
 async fn run_jobs(mut jobs: mpsc::Receiver<Job>, count: Arc<AtomicUsize>) {
     let core = Core::start();
     while let Some(job) = jobs.recv().await {
-        let (core, count) = (core.clone(), count.clone());
+        let core = core.clone();
+        let count = count.clone();
         tokio::task::spawn_local(async move {
             job(core).await;
             count.fetch_sub(1, Ordering::AcqRel);

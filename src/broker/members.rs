@@ -55,7 +55,8 @@ pub fn awaited_voters(quorum: &Metrics, image: &MetadataImage) -> Vec<BrokerId> 
         .nodes()
         .filter(|(id, node)| !node.is_broker && has_answered(*id));
     let running = brokers.map(|one| one.id).chain(others.map(|(id, _)| id));
-    let (mut awaited, mut peers) = (Vec::new(), Vec::new());
+    let mut awaited = Vec::new();
+    let mut peers = Vec::new();
     for id in running.filter(|id| !votes(*id) && image.assignments(*id) != Assignments::Nothing) {
         let node = image.node(id).cloned().unwrap_or_default();
         if !node.is_controller || node.seat == Seat::Withdrawn {

@@ -58,7 +58,8 @@ impl Broker {
         is_right: impl Fn(&MetadataImage) -> bool,
         read: impl FnOnce(R::Response<'_>) -> T,
     ) -> Result<T, String> {
-        let (api, version) = (R::API, R::API.served().max);
+        let api = R::API;
+        let version = R::API.served().max;
         let listener = &self.config.inter_broker_listener;
         let address = {
             let image = self.metadata.load();

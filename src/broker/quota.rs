@@ -111,7 +111,8 @@ impl Quotas {
             entity.user.map(|_| user),
             entity.client_id.map(|_| client_id),
         );
-        let (now, windows) = (clock::uptime(), self.windows);
+        let now = clock::uptime();
+        let windows = self.windows;
         let mut buckets = self.buckets.lock();
         buckets.remove_unused_if_due(now);
         let bucket = buckets
@@ -336,7 +337,8 @@ impl ControllerMutationBudget<'_> {
     /// Charges the mutation quota for the partitions that were actually created or deleted. A client that understands
     /// `THROTTLING_QUOTA_EXCEEDED` is throttled only if part of its request was refused.
     pub(super) fn charge_quota(self, partitions: u64) {
-        let (meter, key) = (self.cx.quota_meter(), QuotaKey::ControllerMutationRate);
+        let meter = self.cx.quota_meter();
+        let key = QuotaKey::ControllerMutationRate;
         if self.left.is_none() || self.has_refused {
             meter.charge_and_throttle(key, count_as_f64(partitions));
         } else {
@@ -365,7 +367,8 @@ mod tests {
             (named("alice"), default()),
             (named("alice"), named("app")),
         ];
-        let (mut quotas, key) = (QuotasImage::default(), QuotaKey::ProducerByteRate);
+        let mut quotas = QuotasImage::default();
+        let key = QuotaKey::ProducerByteRate;
         assert_eq!(most_specific_quota(&quotas, key, "alice", "app"), None);
         for (user, client_id) in least_first {
             let entity = QuotaEntity {

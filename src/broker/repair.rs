@@ -81,7 +81,8 @@ impl Broker {
     /// The cost does not depend on the number of healthy replicas.
     pub fn troubled_replicas(&self) -> Vec<Troubled> {
         let troubled = |replica: Arc<Replica>| {
-            let (key, condition) = (replica.key(), replica.condition());
+            let key = replica.key();
+            let condition = replica.condition();
             let lost = match &condition {
                 Some(condition) => {
                     ranges::intersection(&condition.holes, &self.ranges_without_other_copy(key))
@@ -149,7 +150,8 @@ fn replicas_to_ask(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Opti
 
 /// Repairs damaged replicas until the future is dropped. Run it in a `LocalSet`, and not on a thread that serves connections.
 pub async fn run(broker: Arc<Broker>) {
-    let (mut schedule, mut attempts) = (RepairSchedule::default(), JoinSet::new());
+    let mut schedule = RepairSchedule::default();
+    let mut attempts = JoinSet::new();
     refresh_schedule(&broker, &mut schedule);
     loop {
         let now = clock::mono();

@@ -144,7 +144,8 @@ impl ThreadPool {
     }
 
     fn start_thread(&self) -> std::io::Result<()> {
-        let (queue, niceness) = (self.queue.clone(), self.niceness);
+        let queue = self.queue.clone();
+        let niceness = self.niceness;
         let work = move || {
             if niceness > 0
                 && let Err(error) = ottla_platform::process::lower_thread_priority(niceness)
@@ -228,7 +229,8 @@ mod tests {
         for _ in 0..LONG_WORK_THREADS_MAX * 2 {
             let (release, released) = sync_channel::<()>(0);
             releases.push(release);
-            let (pools, begun) = (pools.clone(), begun.clone());
+            let pools = pools.clone();
+            let begun = begun.clone();
             thread::spawn(move || {
                 block_on(pools.run_with_growing_budget(move |work_max| {
                     if work_max == SHORT_WORK_BUDGET {

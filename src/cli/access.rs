@@ -75,7 +75,8 @@ pub(super) fn read(
         return Ok(None);
     }
     told(result.error_code, result.error_message.as_deref()).context(WHAT)?;
-    let (mut status, mut denials) = (None, Vec::new());
+    let mut status = None;
+    let mut denials = Vec::new();
     for entry in &result.configs {
         let value = entry.value.as_deref().unwrap_or_default();
         match &*entry.name {

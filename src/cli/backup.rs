@@ -129,7 +129,9 @@ async fn status(reporting: Reporting) -> Result<()> {
 
 impl Report for BackupInfo {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        let (id, moment, size) = (self.moment_ms, rfc3339(self.moment_ms), bytes(self.bytes));
+        let id = self.moment_ms;
+        let moment = rfc3339(self.moment_ms);
+        let size = bytes(self.bytes);
         if !self.lacks.is_empty() {
             return writeln!(
                 out,
@@ -159,8 +161,10 @@ impl Report for Assessed {
         writeln!(out, "backups   {}, each kept for {kept}", status.count)?;
         for (label, backup) in [("newest", &status.newest), ("oldest", &status.oldest)] {
             if let Some(backup) = backup {
-                let (id, size) = (backup.moment_ms, bytes(backup.bytes));
-                let (moment, age) = (rfc3339(id), span(age_ms(id)));
+                let id = backup.moment_ms;
+                let size = bytes(backup.bytes);
+                let moment = rfc3339(id);
+                let age = span(age_ms(id));
                 writeln!(out, "{label}    {moment} ({age} ago), {size}, id {id}")?;
             }
         }

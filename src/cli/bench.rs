@@ -166,7 +166,8 @@ async fn consume(options: &Reading) -> Result<()> {
             .count(parts.map(<[u8]>::len).sum(), None);
     });
     read.await?;
-    let (meter, topic) = (meter.borrow(), &options.topic);
+    let meter = meter.borrow();
+    let topic = &options.topic;
     if meter.records() == 0 {
         bail!("topic {topic} has no records; `ottla bench produce {topic}` writes some");
     }
@@ -187,7 +188,8 @@ async fn end_to_end(options: &Writing) -> Result<()> {
     let meter = Rc::new(RefCell::new(Meter::start()?));
     let arrived = Rc::new(Notify::new());
     let read = reader.observe(None, {
-        let (meter, arrived) = (Rc::clone(&meter), Rc::clone(&arrived));
+        let meter = Rc::clone(&meter);
+        let arrived = Rc::clone(&arrived);
         move |record| {
             let value = record.value.unwrap_or_default();
             if let Some(due) = run.due(value) {

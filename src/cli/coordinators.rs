@@ -104,7 +104,8 @@ async fn absent(client: &mut Client, topic: &str) -> Result<BTreeSet<i32>, Clien
         }
     }
     let partitions = found.into_iter().flat_map(|it| &it.partitions);
-    let (mut indexes, mut brokers) = (Vec::new(), BTreeSet::new());
+    let mut indexes = Vec::new();
+    let mut brokers = BTreeSet::new();
     for (index, partition) in partitions.filter(|(_, one)| !metadata.is_available(one)) {
         indexes.push(index.to_string());
         brokers.extend(partition.replicas.iter().copied());

@@ -62,7 +62,8 @@ pub(super) struct Options {
 }
 
 pub(super) async fn run(Command::Bundle(options): Command, server: &Server<'_>) -> Result<()> {
-    let (mut files, mut missing) = (Vec::new(), Vec::new());
+    let mut files = Vec::new();
+    let mut missing = Vec::new();
     for (number, path) in (1..).zip(&options.include) {
         let name = path.file_name().unwrap_or_default().display();
         files.push((
@@ -121,7 +122,8 @@ pub(super) async fn run(Command::Bundle(options): Command, server: &Server<'_>) 
     files.push(("about.txt".to_owned(), about.into()));
 
     let name = format!("ottla-bundle-{}", now.strftime("%Y%m%dT%H%M%SZ"));
-    let (packed, mut out) = (pack(&name, now, &files)?, Stdout::lock());
+    let packed = pack(&name, now, &files)?;
+    let mut out = Stdout::lock();
     let create = |path: PathBuf| {
         write(&path, &packed)
             .with_context(|| format!("cannot create {}", path.display()))
@@ -150,7 +152,8 @@ pub(super) async fn run(Command::Bundle(options): Command, server: &Server<'_>) 
 }
 
 fn tail(path: &Path) -> Result<Vec<u8>> {
-    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
+    let mut file = File::open(path)?;
+    let mut bytes = Vec::new();
     // A pipe has no length, and can't seek.
     if let Some(skipped) = file.metadata()?.len().checked_sub(INCLUDED_BYTES_MAX) {
         file.seek(SeekFrom::Start(skipped))?;

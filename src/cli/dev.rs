@@ -245,7 +245,8 @@ async fn watch(
         }
         for node in &mut *nodes {
             if let Some(status) = node.ended() {
-                let (id, last_words) = (node.id(), node.last_words());
+                let id = node.id();
+                let last_words = node.last_words();
                 bail!(
                     "node {id} exited unexpectedly ({status}); the end of its log:\n{last_words}"
                 );

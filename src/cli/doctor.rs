@@ -33,7 +33,8 @@ pub(super) struct Options {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let connect = &options.reporting.connect;
-    let (client, bootstrap) = (connect.client()?, connect.bootstrap.clone());
+    let client = connect.client()?;
+    let bootstrap = connect.bootstrap.clone();
     let mut notes = Notes::default();
     match try_bootstrap(&client, bootstrap, &mut notes).await {
         Some(entrance) => examine(&client, entrance, &mut notes).await,

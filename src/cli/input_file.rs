@@ -23,7 +23,8 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>> {
     } else {
         Box::new(File::open(path)?)
     };
-    let (mut input, mut bytes) = (input.take(MIB_MAX << 20), Vec::new());
+    let mut input = input.take(MIB_MAX << 20);
+    let mut bytes = Vec::new();
     input.read_to_end(&mut bytes)?;
     ensure!(
         input.limit() > 0,

@@ -145,7 +145,8 @@ impl Wait {
             _ if self.is_one_enough => format!("one of the brokers {}", joined(ids)),
             _ => format!("brokers {}", joined(ids)),
         };
-        let (down, running) = (brokers(&self.down), brokers(&self.running));
+        let down = brokers(&self.down);
+        let running = brokers(&self.running);
         match (self.down.is_empty(), self.running.is_empty()) {
             (false, true) => format!("{down} (down): start each broker that is down"),
             (true, _) => format!(

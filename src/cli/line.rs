@@ -22,7 +22,9 @@ impl Line {
         let movable = Reporting::augment_args(Command::new("movable"));
         let mut words = VecDeque::from(words);
         let program = words.pop_front().unwrap_or_default();
-        let (mut command, mut path, mut early) = (root, Vec::new(), Vec::<(&str, OsString)>::new());
+        let mut command = root;
+        let mut path = Vec::new();
+        let mut early = Vec::<(&str, OsString)>::new();
         while command.has_subcommands() {
             let Some(word) = words.front().and_then(|word| word.to_str()) else {
                 break;
@@ -129,7 +131,8 @@ fn find_flag<'c, 'w>(command: &'c Command, word: &'w str) -> Option<(&'c Arg, Op
 
 /// Returns the flags that `word` names. Short flags can share a word, as in `-yb`.
 fn flags_in<'c>(command: &'c Command, word: &str) -> Vec<&'c Arg> {
-    let (mut flags, mut word) = (Vec::new(), word.to_owned());
+    let mut flags = Vec::new();
+    let mut word = word.to_owned();
     while let Some((flag, rest)) = find_flag(command, &word) {
         flags.push(flag);
         match rest.filter(|_| !flag.get_action().takes_values()) {

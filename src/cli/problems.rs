@@ -26,7 +26,8 @@ impl Reported {
     /// Asks these live brokers, and then asks the separate controllers through one of them.
     pub(crate) async fn query(client: &Client, brokers: &[i32], has_controllers: bool) -> Self {
         let calls = brokers.iter().map(|id| {
-            let (link, resource) = (client.broker(*id), format!("{OF_NODE}{id}"));
+            let link = client.broker(*id);
+            let resource = format!("{OF_NODE}{id}");
             (
                 *id,
                 tokio::spawn(async move { query_listing(&*link?, &resource).await }),
@@ -83,7 +84,8 @@ async fn query_listing(
         Err(ClientError::NoCommonVersion { .. }) => return Ok(Err(TOO_OLD.to_owned())),
         answer => answer?,
     };
-    let (result, mut listing) = (answer.decode()?.results.pop(), Listing::default());
+    let result = answer.decode()?.results.pop();
+    let mut listing = Listing::default();
     for entry in result.iter().flat_map(|it| &it.configs) {
         listing.read_entry(&entry.name, entry.value.as_deref().unwrap_or_default());
     }
@@ -129,11 +131,9 @@ pub(crate) fn lines(listing: &Listing) -> Vec<String> {
         .iter()
         .filter(|it| it.severity != Severity::Notice)
     {
-        let (severity, place, since) = (
-            one.severity.name(),
-            on_node(one.node),
-            rfc3339(one.since_ms),
-        );
+        let severity = one.severity.name();
+        let place = on_node(one.node);
+        let since = rfc3339(one.since_ms);
         lines.push(format!(
             "{severity} ({}){place} since {since}: {}",
             one.code, one.message

@@ -199,7 +199,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
 
     let summary = sender.into_summary().finish();
-    let (records, unacknowledged) = (summary.read_count(), summary.unacknowledged());
+    let records = summary.read_count();
+    let unacknowledged = summary.unacknowledged();
     if !options.quiet || unacknowledged > 0 {
         print(&summary, options.reporting.format())?;
     }

@@ -121,7 +121,8 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::Use { name, .. } => select(&store, &name),
         Command::List(format) => show::list(&store, &format),
         Command::Current => {
-            let (name, mut out) = (or_selected(&store, None)?, Stdout::lock());
+            let name = or_selected(&store, None)?;
+            let mut out = Stdout::lock();
             writeln!(out, "{name}")
                 .and_then(|()| out.flush())
                 .map_err(classify)

@@ -216,7 +216,8 @@ pub(crate) async fn tiers(
     metadata: &Metadata,
     topics: &[&String],
 ) -> BTreeMap<Name, Tiers> {
-    let (mut found, mut requests) = (BTreeMap::new(), BTreeMap::new());
+    let mut found = BTreeMap::new();
+    let mut requests = BTreeMap::new();
     for (name, topic) in topics
         .iter()
         .filter_map(|name| metadata.topics.get_key_value(*name))
@@ -381,7 +382,8 @@ impl ReplicaLog {
             });
             holes.collect::<Vec<_>>()
         };
-        let (missing, lost) = (holes(false), holes(true));
+        let missing = holes(false);
+        let lost = holes(true);
         let state = match log.error_code {
             ErrorCode::None if log.conflict_offset >= 0 => State::Conflict,
             ErrorCode::None if !lost.is_empty() => State::Lost,

@@ -133,7 +133,8 @@ pub(crate) fn choose(root: &Command, line: &Line, matches: ArgMatches) -> Result
         matches: own,
     };
     let (profile, mut notice) = profile_in_use(&given)?;
-    let (mut flags, mut warning) = (Vec::new(), None);
+    let mut flags = Vec::new();
+    let mut warning = None;
     if let Some(profile) = &profile {
         flags = profile.flags(|flag| {
             flag != "bootstrap"
@@ -145,7 +146,8 @@ pub(crate) fn choose(root: &Command, line: &Line, matches: ArgMatches) -> Result
         let brokers;
         (brokers, warning) = choose_brokers(&given, profile.as_ref())?;
         if let Some(profile) = &profile {
-            let (name, brokers) = (profile.name(), joined(&brokers));
+            let name = profile.name();
+            let brokers = joined(&brokers);
             notice = Some(match given.brokers() {
                 Some((_, origin)) => format!("using profile {name}, with {brokers} from {origin}"),
                 None => format!("using profile {name} ({brokers})"),

@@ -174,7 +174,8 @@ async fn look(client: &mut Client, options: &Options) -> Result<Top> {
     let mut calls = JoinSet::new();
     for &section in options.sections() {
         for &broker in metadata.brokers.keys() {
-            let (link, names) = (client.broker(broker)?, options.names.clone());
+            let link = client.broker(broker)?;
+            let names = options.names.clone();
             calls.spawn(
                 async move { (broker, section, query_section(&link, section, names).await) },
             );
@@ -184,7 +185,8 @@ async fn look(client: &mut Client, options: &Options) -> Result<Top> {
         rows_shown: options.rows,
         ..Top::default()
     };
-    let (mut failures, mut gaps) = (Vec::new(), BTreeSet::new());
+    let mut failures = Vec::new();
+    let mut gaps = BTreeSet::new();
     let count = calls.len();
     for (broker, section, answer) in calls.join_all().await {
         match answer {
@@ -269,9 +271,11 @@ pub(crate) async fn mirrors_of(
     client: &mut Client,
     topics: Vec<String>,
 ) -> Result<BTreeMap<String, Option<String>>> {
-    let (mut calls, mut top) = (JoinSet::new(), Top::default());
+    let mut calls = JoinSet::new();
+    let mut top = Top::default();
     for &broker in client.metadata(Topics::NONE).await?.brokers.keys() {
-        let (link, names) = (client.broker(broker)?, topics.clone());
+        let link = client.broker(broker)?;
+        let names = topics.clone();
         calls.spawn(async move {
             tokio::time::timeout(
                 LIVE_ANSWER_WITHIN,
@@ -454,7 +458,8 @@ fn merge<T, K: Ord>(rows: &mut Vec<T>, key: impl Fn(&T) -> K, add: impl Fn(&mut 
 
 fn sort<T>(rows: &mut [T], key: impl Fn(&T) -> [f64; 2]) {
     rows.sort_by(|a, b| {
-        let (a, b) = (key(a), key(b));
+        let a = key(a);
+        let b = key(b);
         b[0].total_cmp(&a[0]).then(b[1].total_cmp(&a[1]))
     });
 }

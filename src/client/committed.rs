@@ -104,7 +104,8 @@ impl Link {
         groups: &[String],
         require_stable: bool,
     ) -> Result<BTreeMap<String, CommittedOffsets>, ClientError> {
-        let (mut found, mut rest) = (BTreeMap::new(), groups);
+        let mut found = BTreeMap::new();
+        let mut rest = groups;
         while let Some(first) = rest.first() {
             let batch = rest.iter().take(GROUPS_MAX);
             let batch = batch.map(|group| OffsetFetchRequestGroup {

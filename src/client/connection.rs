@@ -148,7 +148,8 @@ pub(super) async fn call_relayed(
     request: &dyn Outgoing,
     within: Duration,
 ) -> Result<Incoming, ClientError> {
-    let (api, address) = (request.api(), address.clone());
+    let api = request.api();
+    let address = address.clone();
     let version = api.served().max.min(request.newest_version());
     let frame = frame(request, version, 0).map_err(|cause| ClientError::Encode { api, cause })?;
     let frame = frame.into_bytes().unwrap_or_default();

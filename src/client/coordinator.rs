@@ -193,7 +193,8 @@ impl Client {
         request: &R,
     ) -> Result<Answer<R>, ClientError> {
         let deadline = Instant::now() + self.timeout;
-        let (mut was_there, mut is_repeat) = (false, false);
+        let mut was_there = false;
+        let mut is_repeat = false;
         loop {
             let (error, may_try_again) = match self.await_coordinator(R::KEY_TYPE, key).await {
                 Ok(coordinator) => match try_at(&coordinator, request).await {

@@ -112,7 +112,8 @@ fn own_value(layers: &Layers<'_>, name: &str) -> String {
 
 /// The values that a node declares to the cluster, from the settings that it was started with.
 pub fn declare(config: &NodeConfig) -> Overrides {
-    let (layers, roles) = (Layers::of_static(&config.values), config.roles);
+    let layers = Layers::of_static(&config.values);
+    let roles = config.roles;
     let declared = SETTINGS.iter().filter(|(name, scope, _)| {
         let is_given = config.values.text(name).is_some();
         match scope {
@@ -348,7 +349,8 @@ pub fn differences(image: &MetadataImage) -> impl Iterator<Item = Difference<'_>
         for (node, value) in values(image, name) {
             nodes.entry(value).or_default().push(node);
         }
-        let (used, mut values) = (safest.of(nodes.keys().copied()), Vec::from_iter(nodes));
+        let used = safest.of(nodes.keys().copied());
+        let mut values = Vec::from_iter(nodes);
         values.sort_by_key(|(_, nodes)| nodes.len());
         (values.len() > 1).then_some(Difference { name, values, used })
     })

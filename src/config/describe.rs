@@ -119,7 +119,8 @@ pub fn broker_entries(layers: &Layers<'_>, replication_factor: usize) -> Vec<Con
 /// The key store and trust store settings that `kafka-configs` has set for the broker's listeners.
 fn renewed_stores(layers: &Layers<'_>) -> Vec<ConfigEntry> {
     let entry = |(name, text): (&String, &String)| {
-        let ((_, key), source) = (tls::store_key(name)?, ConfigSource::Broker);
+        let (_, key) = tls::store_key(name)?;
+        let source = ConfigSource::Broker;
         let found = Found {
             name: name.clone(),
             text: text.clone(),

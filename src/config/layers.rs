@@ -267,8 +267,10 @@ mod tests {
     fn a_stored_value_that_is_refused_today_opens_and_has_no_effect() {
         let key = topic_keys::find("retention.ms").unwrap();
         let fixed = fixed(&[("log.retention.hours", "1")]);
-        let (broker, cluster) = ([("log.retention.ms", "0")], [("log.retention.ms", "5")]);
-        let (broker, cluster) = (overrides(&broker), overrides(&cluster));
+        let broker = [("log.retention.ms", "0")];
+        let cluster = [("log.retention.ms", "5")];
+        let broker = overrides(&broker);
+        let cluster = overrides(&cluster);
         let mut layers = Layers::of_static(&fixed);
         layers.broker = Some(&broker);
         assert_eq!(

@@ -347,7 +347,9 @@ impl NodeConfig {
             tracing::warn!("{warning}");
         }
         for found in self.values.ineffective() {
-            let (key, origin, message) = (found.name, found.origin, found.message);
+            let key = found.name;
+            let origin = found.origin;
+            let message = found.message;
             if let Some(cure) = found.cure {
                 tracing::warn!(key, %origin, "{message}; {cure}");
             } else {
@@ -453,7 +455,8 @@ impl NodeConfig {
     /// Kafka broker has no quorum listener, so no firewall expects one, and it would bypass the
     /// clients' logins.
     fn check_unnamed_port(&self) -> Result<(), ConfigError> {
-        let (membership, security) = (&self.membership, &self.security);
+        let membership = &self.membership;
+        let security = &self.security;
         let is_unnamed = !membership.join.is_empty()
             && membership.listen.is_none()
             && self.quorum_listener.is_none();

@@ -106,7 +106,8 @@ impl Providers<'_> {
         value: &str,
         stays: &mut dyn FnMut(&str) -> bool,
     ) -> Result<String, ConfigError> {
-        let (mut resolved, mut rest) = (String::new(), value);
+        let mut resolved = String::new();
+        let mut rest = value;
         while let Some(placeholder) = first_placeholder(rest) {
             let text = &rest[placeholder.place.clone()];
             let found = if !self.is_listed(placeholder.alias) && stays(text) {

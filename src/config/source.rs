@@ -215,7 +215,8 @@ pub enum ConfigError {
 
 impl ConfigError {
     pub(crate) fn refused(name: &str, reason: impl Into<String>) -> Self {
-        let (name, reason) = (name.to_owned(), reason.into());
+        let name = name.to_owned();
+        let reason = reason.into();
         Self::Refused { name, reason }
     }
 }
@@ -664,7 +665,8 @@ mod tests {
     /// If such a typo were ignored, the node would start and admit every client.
     #[test]
     fn a_typo_in_a_key_that_restricts_access_is_never_ignored() {
-        let (acls, certificates) = ("authorizer.class.name", "listener.name.ssl.ssl.client.auth");
+        let acls = "authorizer.class.name";
+        let certificates = "listener.name.ssl.ssl.client.auth";
         for (typo, meant) in [
             ("authorizer.classname", acls),
             ("authorizer.class", acls),

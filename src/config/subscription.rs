@@ -153,7 +153,8 @@ pub fn check(configs: &Overrides) -> Result<Overrides, SubscriptionError> {
         })?;
         let value = key.normalise(value)?;
         // Kafka accepts a repeated item and drops the duplicate.
-        let (mut items, mut seen) = (list_items(&value), BTreeSet::new());
+        let mut items = list_items(&value);
+        let mut seen = BTreeSet::new();
         items.retain(|item| seen.insert(*item));
         checked.insert(name.clone(), items.join(","));
     }

@@ -136,7 +136,9 @@ impl Limits {
     }
 
     fn check_local(&self) -> Result<(), ValueError> {
-        let (unit, total, local) = (self.unit, self.total, self.effective_local());
+        let unit = self.unit;
+        let total = self.total;
+        let local = self.effective_local();
         if total < 0 || (0..=total).contains(&local) {
             return Ok(());
         }
@@ -149,7 +151,8 @@ impl Limits {
     }
 
     fn check_lag(&self) -> Result<(), ValueError> {
-        let (unit, local) = (self.unit, self.effective_local());
+        let unit = self.unit;
+        let local = self.effective_local();
         if local < 0 || self.lag <= local {
             return Ok(());
         }

@@ -195,7 +195,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     /// Restarts the brokers' sessions and the timers.
     fn on_new_term(&mut self) {
-        let (now, image) = (clock::mono(), self.publisher.image());
+        let now = clock::mono();
+        let image = self.publisher.image();
         self.next_balance_at = now.saturating_add(self.balance_interval(&image));
         self.failure_detector.on_activation(now, &image);
         self.delayed_commands = DelayedCommandTimers::default();
@@ -271,14 +272,17 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         image: &Arc<MetadataImage>,
         requests: VecDeque<Request>,
     ) -> (DecidedGroup, VecDeque<Request>) {
-        let (settings, sessions) = (&self.settings, &self.failure_detector.sessions);
+        let settings = &self.settings;
+        let sessions = &self.failure_detector.sessions;
         if !requests
             .iter()
             .any(|it| may_involve_many_partitions(settings, image, &it.command))
         {
             return (fill_group(settings, image, sessions, &requests), requests);
         }
-        let (settings, image, sessions) = (settings.clone(), image.clone(), sessions.clone());
+        let settings = settings.clone();
+        let image = image.clone();
+        let sessions = sessions.clone();
         run_blocking(move || {
             (
                 fill_group(&settings, &image, &sessions, &requests),
@@ -295,7 +299,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         requests: Vec<Request>,
         group: DecidedGroup,
     ) {
-        let (now, mut is_balanced) = (clock::mono(), false);
+        let now = clock::mono();
+        let mut is_balanced = false;
         for (request, each) in requests.iter().zip(&group.effects) {
             self.report_effects(&request.command, each);
             self.reschedule_balancing(&request.command);
@@ -382,7 +387,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             entry.encode(feature_level)
         };
         let bytes = bytes.map_err(|_| ControllerError::Internal)?;
-        let (size, max) = (bytes.len(), self.entry_size_max(feature_level));
+        let size = bytes.len();
+        let max = self.entry_size_max(feature_level);
         if size > max {
             return Err(ControllerError::TooLarge { size, max });
         }

@@ -83,7 +83,8 @@ impl Quorum for FakeQuorum {
             fake.apply_entry(&intruder);
         }
         if entry.len() > fake.entry_size_max.get() {
-            let (size, max) = (entry.len(), fake.entry_size_max.get());
+            let size = entry.len();
+            let max = fake.entry_size_max.get();
             return Err(QuorumError::TooLarge { size, max });
         }
         if let Some(error) = fake.fail_next.take() {

@@ -89,7 +89,8 @@ impl Machine for GroupMachine {
     }
 
     fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), UnreadableError> {
-        let (shard, attributes) = (&mut self.shard, batch.header().attributes());
+        let shard = &mut self.shard;
+        let attributes = batch.header().attributes();
         let written_at = batch.header().max_timestamp();
         match batch.header().producer_id() {
             Some(producer) if attributes.is_control() => {
@@ -158,7 +159,8 @@ impl Machine for GroupMachine {
         self.shard.flush(&mut self.actions);
         log_expired_offsets(self.shard.take_expiry_log_message(false));
         self.update_stats_of_changed_groups();
-        let (mut outputs, mut paced) = (Vec::new(), Vec::new());
+        let mut outputs = Vec::new();
+        let mut paced = Vec::new();
         for action in self.actions.drain(..) {
             match action {
                 Action::Answer(ask, response @ (Response::Join(_) | Response::Sync(_))) => {
@@ -167,7 +169,8 @@ impl Machine for GroupMachine {
                 Action::Answer(ask, response) => outputs.push(Output::Answer(ask, response)),
                 Action::Note(group, note) => {
                     // Escape the message, because it contains ids and reasons from clients.
-                    let (group, note) = (group.as_str(), note.escape_debug());
+                    let group = group.as_str();
+                    let note = note.escape_debug();
                     tracing::info!(group, "consumer groups: {note}");
                 }
                 Action::Append(id, records) => outputs.push(Output::Append(Encoded {

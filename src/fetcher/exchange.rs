@@ -186,7 +186,8 @@ pub(super) async fn request_bounds(
             }],
             ..ListOffsetsRequest::default()
         };
-        let (api, version) = (ApiKey::ListOffsets, ApiKey::ListOffsets.served().max);
+        let api = ApiKey::ListOffsets;
+        let version = ApiKey::ListOffsets.served().max;
         let encode = |correlation_id| {
             let header = header(api, correlation_id);
             frame::encode_request(&header, |writer| request.encode(writer, version))

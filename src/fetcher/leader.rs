@@ -174,7 +174,8 @@ impl Leader {
     /// Sends fetches and processes their answers, until the connection has to be closed.
     async fn fetch(&mut self, connection: &PeerConnection) -> Result<(), ExchangeError> {
         let settings = self.settings.clone();
-        let (mut pipeline, mut heard_at) = (Pipeline::default(), clock::mono());
+        let mut pipeline = Pipeline::default();
+        let mut heard_at = clock::mono();
         let mut heard_bytes = connection.received_bytes();
         let mut pending: VecDeque<(Duration, Awaited)> = VecDeque::new();
         loop {
@@ -309,7 +310,8 @@ impl Leader {
                     partition,
                 };
                 let answer = self.interpret_answer(&frame, key, data).await?;
-                let (now, limit) = (clock::mono(), self.settings.limit(&image));
+                let now = clock::mono();
+                let limit = self.settings.limit(&image);
                 self.partitions.hear(now, limit, (key, data), answer);
             }
         }
@@ -348,10 +350,8 @@ impl Leader {
         key: ReplicaKey,
         data: &PartitionData<'_>,
     ) -> Result<Option<Answer>, ExchangeError> {
-        let (replica, requested) = (
-            self.partitions.replica(key),
-            self.partitions.answered_position(key, data),
-        );
+        let replica = self.partitions.replica(key);
+        let requested = self.partitions.answered_position(key, data);
         let Some((replica, requested)) = replica.zip(requested) else {
             return Ok(None);
         };

@@ -85,7 +85,8 @@ impl Fetchers {
         ),
         orders: mpsc::UnboundedReceiver<FetchOrder>,
     ) -> std::io::Result<Self> {
-        let (shared, problems) = ((broker_epoch, throttle), Problems::default());
+        let shared = (broker_epoch, throttle);
+        let problems = Problems::default();
         start_reporting(config, security, metadata, shared, orders, &problems)
     }
 
@@ -132,7 +133,8 @@ pub fn start_reporting(
         frame_bytes_max: usize::try_from(largest).unwrap_or(usize::MAX),
     };
     let settings = Arc::new(settings);
-    let (mut runner, mut others) = (Runner::new(problems), Vec::new());
+    let mut runner = Runner::new(problems);
+    let mut others = Vec::new();
     let mut start = |orders, others: Vec<FetchOrders>| {
         let settings = settings.clone();
         runner.start("fetcher", Needs::Sockets, async move || {

@@ -59,7 +59,8 @@ pub(super) async fn skip_to(
         leader_epoch: requested.leader_epoch.get(),
         below_offset: start.get(),
     };
-    let (api, version) = (ApiKey::ReadProducers, ApiKey::ReadProducers.served().max);
+    let api = ApiKey::ReadProducers;
+    let version = ApiKey::ReadProducers.served().max;
     let encode = |correlation_id| {
         frame::encode_request(&header(api, correlation_id), |writer| {
             request.encode(writer, version);

@@ -148,7 +148,8 @@ mod tests {
         /// Runs for 30 s, and returns the percentage of the link's rate that the second half has used.
         fn run(&mut self, round_trip_us: u64, mebibytes_per_second: u32) -> u32 {
             let transfer = Duration::from_secs(1) / mebibytes_per_second;
-            let (half, mut count) = (self.now + Duration::from_secs(15), 0);
+            let half = self.now + Duration::from_secs(15);
+            let mut count = 0;
             while self.now < half + Duration::from_secs(15) {
                 let window = self.gauge.window();
                 while self.pending.len()
@@ -202,7 +203,8 @@ mod tests {
 
     #[test]
     fn the_backlog_of_a_busy_follower_is_not_taken_for_distance() {
-        let (mut gauge, work) = (Gauge::default(), Duration::from_millis(1));
+        let mut gauge = Gauge::default();
+        let work = Duration::from_millis(1);
         for count in 0..2000 {
             gauge.note(work * count, work * gauge.window().fetch_count, 1000);
             gauge.note_work(work);
@@ -232,11 +234,9 @@ mod tests {
 
     #[test]
     fn a_busy_follower_still_notices_a_long_link() {
-        let (mut gauge, work, trip) = (
-            Gauge::default(),
-            Duration::from_millis(7),
-            Duration::from_millis(12),
-        );
+        let mut gauge = Gauge::default();
+        let work = Duration::from_millis(7);
+        let trip = Duration::from_millis(12);
         for count in 0..100 {
             gauge.note((work + trip) * count, trip, 1 << 20);
             gauge.note_work(work);

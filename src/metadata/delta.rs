@@ -116,7 +116,8 @@ impl MetadataDelta {
     }
 
     fn collect_restorable_topic_changes(&mut self, old: &MetadataImage, new: &MetadataImage) {
-        let (was, is) = (old.deletions().by_id_map(), new.deletions().by_id_map());
+        let was = old.deletions().by_id_map();
+        let is = new.deletions().by_id_map();
         for change in was.diff(is, Arc::ptr_eq) {
             if let Change::Removed(id, was) | Change::Changed(id, was, _) = change
                 && let Some(topic) = &was.topic
@@ -159,10 +160,8 @@ impl MetadataDelta {
     }
 
     fn collect_config_changes(&mut self, old: &MetadataImage, new: &MetadataImage) {
-        let (was, is) = (
-            old.configs().by_resource_map(),
-            new.configs().by_resource_map(),
-        );
+        let was = old.configs().by_resource_map();
+        let is = new.configs().by_resource_map();
         let resources = was
             .diff(is, PartialEq::eq)
             .into_iter()
@@ -183,7 +182,8 @@ impl MetadataDelta {
     }
 
     fn collect_mirrored_topic_changes(&mut self, old: &MetadataImage, new: &MetadataImage) {
-        let (was, is) = (&old.mirrors().topics, &new.mirrors().topics);
+        let was = &old.mirrors().topics;
+        let is = &new.mirrors().topics;
         for change in was.diff(is, |was, is| was.phase == is.phase) {
             let (Change::Added(id, _) | Change::Removed(id, _) | Change::Changed(id, ..)) = change;
             if new.topics().by_id(*id).is_some() {
@@ -193,7 +193,8 @@ impl MetadataDelta {
     }
 
     fn collect_broker_changes(&mut self, old: &MetadataImage, new: &MetadataImage) {
-        let (was, is) = (old.brokers().by_id_map(), new.brokers().by_id_map());
+        let was = old.brokers().by_id_map();
+        let is = new.brokers().by_id_map();
         for change in was.diff(is, PartialEq::eq) {
             let (id, old, new) = match change {
                 Change::Added(id, new) => (id, None, Some(new.clone())),

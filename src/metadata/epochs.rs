@@ -110,7 +110,8 @@ pub enum RaiseError {
 /// # Errors
 /// A partition still waits for its first leader after an import, a restore or a quorum recovery, or an epoch would overflow.
 pub fn raise_topic(topic: &TopicImage, least: i32) -> Result<(i32, Vec<Record>), RaiseError> {
-    let (mut epoch, mut changes) = (least, Vec::new());
+    let mut epoch = least;
+    let mut changes = Vec::new();
     for (index, partition) in topic.partitions() {
         if partition.awaits_survivors() {
             return Err(RaiseError::AwaitsSurvivors);

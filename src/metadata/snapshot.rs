@@ -58,7 +58,8 @@ pub enum LoadError {
 /// # Errors
 /// Fails if the image is too large, or contains a record that the format version cannot represent.
 pub fn encode(image: &MetadataImage) -> Result<Vec<u8>, EncodeError> {
-    let (level, records) = (image.feature_level(), image.to_records());
+    let level = image.feature_level();
+    let records = image.to_records();
     check_format_supports_records(&records, level)?;
     let payload = if level < 2 {
         rkyv::to_bytes::<rancor::Error>(&snapshot_of(image, v1::to_v1(records)?))

@@ -71,7 +71,8 @@ pub(super) fn split_transactions(
 
 /// Aborts the transactions of the promotions that are at least `age` old, and then makes their topics writable.
 pub(super) async fn finish(local: &Local, mirror: &str, age: Duration) -> Result<()> {
-    let (image, mut client) = (local.image(), local.client());
+    let image = local.image();
+    let mut client = local.client();
     let mut result = Ok(());
     'topics: for (name, (topic, state)) in topics_of(&image, mirror) {
         let Phase::Aborting(promotion) = &state.phase else {

@@ -125,10 +125,8 @@ pub(super) async fn create(
     let described = sync.source.settings(&wanted).await?;
     let access = sync.source.access(&mirror.options).await?;
     let rights = sync.read_rights(access).await?;
-    let (groups, mut group_settings) = (
-        sync.read_groups(false).await?,
-        group_settings::Settings::new(),
-    );
+    let groups = sync.read_groups(false).await?;
+    let mut group_settings = group_settings::Settings::new();
     if let Some(groups) = &groups {
         groups.check(
             &partitions
@@ -144,7 +142,8 @@ pub(super) async fn create(
             .notes
             .push("the mirror selects no topic that its user can see at the source".to_owned());
     }
-    let (mut plan, mut own_groups) = (Plan::default(), None);
+    let mut plan = Plan::default();
+    let mut own_groups = None;
     if is_reversal {
         plan = Plan::make(
             &mut sync,

@@ -131,7 +131,8 @@ pub(super) fn since_promotion(
                 .insert(TopicId::new(Uuid::from_bytes(source_id)).to_string());
             continue;
         };
-        let (old, new) = (Overrides::from_iter(old), local_settings(image, topic.id()));
+        let old = Overrides::from_iter(old);
+        let new = local_settings(image, topic.id());
         let keys = old
             .keys()
             .filter(|key| !new.contains_key(*key))

@@ -253,7 +253,8 @@ impl Agent {
         if self.followed_version.replace(applied) == applied {
             return;
         }
-        let (image, mut all) = (self.local.image(), self.running.borrow_mut());
+        let image = self.local.image();
+        let mut all = self.running.borrow_mut();
         let is_syncing = broker_in_charge(&image) == Some(self.local.broker.id);
         self.follow_orphans(&image, is_syncing);
         all.retain(|name, _| image.mirrors().find(name).is_some());
@@ -337,7 +338,8 @@ impl Agent {
             for lane in copier.lanes() {
                 partitions.push(lane.report(scope).await);
             }
-            let (bytes, late_writes) = (copier.bytes.get(), late_writes.unwrap_or_default());
+            let bytes = copier.bytes.get();
+            let late_writes = late_writes.unwrap_or_default();
             reports.push(BrokerReport {
                 mirror,
                 bytes,

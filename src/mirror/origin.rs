@@ -230,11 +230,9 @@ pub(super) async fn accept(local: &Local, name: &str, dry_run: bool) -> Result<R
     let rights = sync.read_rights(access).await?;
     let mut outcome = Receipt::default();
     let mut decide = |image: &MetadataImage| {
-        let (mut mirror, mut history, mut status) = (
-            find(image, name)?.clone(),
-            history::of(image, name),
-            sync.status.clone(),
-        );
+        let mut mirror = find(image, name)?.clone();
+        let mut history = history::of(image, name);
+        let mut status = sync.status.clone();
         ensure!(
             mirror.state != MirrorState::Promoted,
             "the mirror {name} is promoted, and follows no source"

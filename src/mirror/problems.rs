@@ -9,7 +9,8 @@ use ottla_telemetry::problems::{Code, Problem, Reporter};
 use super::BrokerReport;
 
 pub(super) fn publish(reports: &[BrokerReport], image: &MetadataImage, reporter: &mut Reporter) {
-    let (mut found, mut unchecked) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut unchecked = Vec::new();
     for report in reports {
         let name = &report.mirror;
         let is_stopped = |it: &PartitionStatus| it.state == PartitionState::Stopped;

@@ -376,7 +376,8 @@ impl<'a> Attempt<'a> {
     /// Repeats the checks after the freeze. Since the first check, the source may have created a
     /// topic, and a local log may have lost records.
     async fn check_frozen(&self, sync: &mut Syncer<'_>) -> Result<()> {
-        let (metadata, image) = (sync.source.metadata(None).await?, self.local.image());
+        let metadata = sync.source.metadata(None).await?;
+        let image = self.local.image();
         let wanted = topics::wanted(
             &image,
             self.mirror,

@@ -75,7 +75,8 @@ pub(super) async fn run(
     let mut backoff = Backoff::new(RETRY_AFTER, interval);
     let mut last_whole = SyncStatus::default();
     loop {
-        let (began, before) = (clock::wall(), findings.borrow().clone());
+        let began = clock::wall();
+        let before = findings.borrow().clone();
         let mut late_writes = before.late_writes.clone();
         let round = sync.round(&mut late_writes).await;
         if round.is_ok() {
@@ -341,7 +342,8 @@ impl<'a> Syncer<'a> {
     /// Stores the partitions' stops and progress in the metadata, where their next leaders will
     /// find them.
     async fn store_progress(&self, gathered: &Gathered) -> Result<()> {
-        let (local, image) = (self.local, self.local.image());
+        let local = self.local;
+        let image = self.local.image();
         local
             .edit_topics(self.name, &|topic, state| {
                 if state.phase != Phase::Following {
@@ -441,7 +443,8 @@ impl<'a> Syncer<'a> {
 
     async fn store_topics(&self, changes: &[SourceTopic]) -> Result<()> {
         let mut decide = |image: &MetadataImage| {
-            let (mirror, own) = (find(image, self.name)?, topics_of(image, self.name));
+            let mirror = find(image, self.name)?;
+            let own = topics_of(image, self.name);
             let is_still_due = |topic: &&SourceTopic| match own.get(&*topic.name) {
                 Some((_, state)) => topic.first_state.is_none() && state.phase == Phase::Following,
                 None => {
@@ -519,7 +522,8 @@ impl<'a> Syncer<'a> {
             if old.state != MirrorState::Running && !is_creation {
                 return Ok(MirrorChange::default());
             }
-            let (mut mirror, mut history) = (old.clone(), history::of(image, self.name));
+            let mut mirror = old.clone();
+            let mut history = history::of(image, self.name);
             status = self.status.clone();
             access.copy_into(
                 &mut mirror,

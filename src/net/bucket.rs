@@ -51,10 +51,8 @@ mod tests {
 
     #[test]
     fn a_client_that_obeys_each_throttle_time_achieves_exactly_its_quota() {
-        let (mut now, mut bucket) = (
-            Duration::ZERO,
-            Bucket::new(Duration::ZERO, SECOND, 10 * SECOND),
-        );
+        let mut now = Duration::ZERO;
+        let mut bucket = Bucket::new(Duration::ZERO, SECOND, 10 * SECOND);
         for _ in 0..404 {
             now += bucket.take(now, 0.25);
         }

@@ -380,8 +380,8 @@ mod tests {
     fn only_one_partial_frame_may_exceed_the_budget() {
         let budget = MemoryBudget::new(100);
         let [one, other] = [budget.child(1000), budget.child(1000)];
-        let (mut first, mut second) =
-            (one.try_reserve(50).unwrap(), other.try_reserve(50).unwrap());
+        let mut first = one.try_reserve(50).unwrap();
+        let mut second = other.try_reserve(50).unwrap();
         assert!(!budget.may_have_waiters());
         assert!(budget.try_reserve(1).is_none(), "none begins beyond it");
         assert!(budget.may_have_waiters());

@@ -183,7 +183,8 @@ mod tests {
 
     #[test]
     fn connections_above_the_per_ip_rate_are_first_delayed_and_then_refused() {
-        let (slow, other) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
+        let slow = [10, 0, 0, 1].into();
+        let other = [10, 0, 0, 2].into();
         let quota = ConnectionQuota::new(0, 0);
         quota.set(ConnectionRules {
             rate_by_ip: [(slow, 1.0)].into(),

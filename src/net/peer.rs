@@ -391,7 +391,8 @@ async fn read_responses(
     is_broken: Arc<AtomicBool>,
     received_bytes: Arc<AtomicU64>,
 ) {
-    let (mut buffer, mut made) = (BytesMut::new(), Instant::now());
+    let mut buffer = BytesMut::new();
+    let mut made = Instant::now();
     while let Some(pending) =
         wait_for_request_or_disconnect(&mut reader, &mut waiting, &is_broken).await
     {
@@ -508,7 +509,8 @@ mod tests {
                 let plain = ClientSecurity::default();
                 let opened = PeerConnection::open(("127.0.0.1", port), limits, &plain);
                 let (connection, accepted) = tokio::join!(opened, listener.accept());
-                let (connection, mut peer) = (connection.unwrap(), accepted.unwrap().0);
+                let connection = connection.unwrap();
+                let mut peer = accepted.unwrap().0;
                 assert!(!connection.is_broken());
                 peer.write_all(says).await.unwrap();
                 if says.is_empty() {

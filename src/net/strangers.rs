@@ -124,7 +124,8 @@ mod tests {
     #[test]
     fn eviction_picks_the_longest_waiting_connection_of_the_address_with_most_connections() {
         let strangers = Strangers::new(3);
-        let (client, flood) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
+        let client = [10, 0, 0, 1].into();
+        let flood = [10, 0, 0, 2].into();
         let mut all = [client, flood, flood].map(|address| strangers.enter(address));
         all[1].0.advance();
         let _next = strangers.enter(flood);

@@ -106,9 +106,11 @@ impl Checkups {
         if self.broker.config.is_clustered() {
             task::spawn(moves::follow_own_location(self.clone()));
         }
-        let (mut reporter, mut hang) = (Reporter::new(&self.broker), Lasting::default());
+        let mut reporter = Reporter::new(&self.broker);
+        let mut hang = Lasting::default();
         loop {
-            let (metrics, image) = (self.raft.metrics(), self.broker.metadata.image());
+            let metrics = self.raft.metrics();
+            let image = self.broker.metadata.image();
             self.call_due_peers(&metrics, &image);
             self.update_deafness();
             reporter.replace(self.own_problems());
@@ -143,7 +145,8 @@ impl Checkups {
     }
 
     fn call_due_peers(self: &Arc<Self>, metrics: &Metrics, image: &MetadataImage) {
-        let (me, counters) = (self.broker.id, self.broker.replicas.counters());
+        let me = self.broker.id;
+        let counters = self.broker.replicas.counters();
         let others: BTreeMap<_, _> = members(metrics).filter(|(id, _)| *id != me).collect_tree();
         let serving = |id| {
             image

@@ -115,7 +115,9 @@ fn announce(node: &Node) -> Result<()> {
         .iter()
         .map(|dir| dir.display().to_string())
         .collect();
-    let (id, address, dirs) = (config.node_id, node.address(), dirs.join(", "));
+    let id = config.node_id;
+    let address = node.address();
+    let dirs = dirs.join(", ");
     let mut out = std::io::stdout().lock();
     writeln!(
         out,

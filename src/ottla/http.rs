@@ -78,7 +78,8 @@ impl HttpServer {
         let connections_max = listener
             .descriptors()
             .map_or(CONNECTIONS_MAX, Descriptors::http_connections_max);
-        let (address, socket) = (listener.local_address(), listener.into_socket());
+        let address = listener.local_address();
+        let socket = listener.into_socket();
         socket.set_nonblocking(true)?;
         let socket = {
             let _runtime = runtime.enter();

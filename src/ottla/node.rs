@@ -355,7 +355,8 @@ impl Node {
     ) -> Result<Self, StartError> {
         clock::distrust();
         let config = identity::complete_config(config, &*disks.storage, &stop_channel)?;
-        let (publisher, counters) = (Publisher::default(), Arc::<Counters>::default());
+        let publisher = Publisher::default();
+        let counters = Arc::<Counters>::default();
         let security = Security::start_reporting(&config, &publisher, &counters.problems)?;
         let monitor = Arc::new(Monitor::new(
             config.clone(),
@@ -486,7 +487,8 @@ impl Node {
         security.metadata_loaded();
         warn_about_ignored_settings(&config, &image, broker.cluster_id(&image));
         let fetchers = {
-            let (metadata, registration) = (broker.metadata.clone(), broker.registration.clone());
+            let metadata = broker.metadata.clone();
+            let registration = broker.registration.clone();
             let epoch = Box::new(move || *registration.borrow());
             let throttle = broker.follower_throttle.clone();
             ottla_fetcher::start_reporting(
@@ -673,7 +675,8 @@ fn start_controller_clients(
     proposed: tokio::sync::mpsc::UnboundedReceiver<isr_change::IsrProposal>,
     stop_channel: StopChannel,
 ) -> Option<Lifecycle> {
-    let (runtime, channel) = (quorum.runtime(), broker.admin.channel().clone());
+    let runtime = quorum.runtime();
+    let channel = broker.admin.channel().clone();
     task::spawn_on(
         runtime,
         controller_role::handle_membership_decisions(

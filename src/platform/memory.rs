@@ -43,7 +43,8 @@ impl<'a> CgroupMount<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let (place, kind) = line.split_once(" - ")?;
         let mut place = place.split(' ').skip(3).map(Path::new);
-        let (root, point) = (place.next()?, place.next()?);
+        let root = place.next()?;
+        let point = place.next()?;
         let mut kind = kind.split(' ');
         let is_v2 = match kind.next()? {
             "cgroup2" => true,
@@ -57,7 +58,8 @@ impl<'a> CgroupMount<'a> {
     /// controllers in version 2.
     fn group<'g>(&self, line: &'g str) -> Option<&'g Path> {
         let mut fields = line.splitn(3, ':').skip(1);
-        let (controllers, path) = (fields.next()?, fields.next()?);
+        let controllers = fields.next()?;
+        let path = fields.next()?;
         let is_here = if self.is_v2 {
             controllers.is_empty()
         } else {

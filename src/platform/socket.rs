@@ -68,7 +68,9 @@ pub fn set_low_water(socket: BorrowedFd<'_>, mark: usize) -> io::Result<()> {
         use std::os::fd::AsRawFd as _;
         let value = libc::c_int::try_from(mark.max(1)).map_err(io::Error::other)?;
         let size = libc::socklen_t::try_from(size_of_val(&value)).map_err(io::Error::other)?;
-        let (fd, level, option) = (socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT);
+        let fd = socket.as_raw_fd();
+        let level = libc::SOL_SOCKET;
+        let option = libc::SO_RCVLOWAT;
         // SAFETY: the socket is borrowed, so its descriptor is open, and the call reads `size` bytes of `value`.
         if unsafe { libc::setsockopt(fd, level, option, (&raw const value).cast(), size) } != 0 {
             return Err(io::Error::last_os_error());

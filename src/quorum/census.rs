@@ -34,7 +34,8 @@ pub async fn probe_addresses(
     addresses: Vec<String>,
     security: &ClientSecurity,
 ) -> Vec<(String, ProbeResult)> {
-    let (peers, mut probes) = (Peers::new(None, &[], security), JoinSet::new());
+    let peers = Peers::new(None, &[], security);
+    let mut probes = JoinSet::new();
     for address in addresses {
         let peers = peers.clone();
         probes.spawn(async move {

@@ -18,7 +18,8 @@ impl QuorumStartup {
     /// Repairs a damaged or missing quorum log, or discards the log so that the node copies the metadata from other nodes. Before
     /// discarding the log, waits until those nodes are reachable.
     pub(super) async fn handle_damaged_log(&self) -> Result<(), QuorumError> {
-        let (disk, dir) = (&*self.config.disk, &self.config.log_dir);
+        let disk = &*self.config.disk;
+        let dir = &self.config.log_dir;
         let repair_failed = |source| QuorumError::Repair {
             dir: dir.clone(),
             source,
@@ -81,7 +82,8 @@ impl QuorumStartup {
     }
 
     async fn wait_for_intact_peers(&self, problem: &str) {
-        let (me, mut warning) = (self.listener_state.hello(), ThrottledWarning::default());
+        let me = self.listener_state.hello();
+        let mut warning = ThrottledWarning::default();
         loop {
             let responses = self.peer_poller.request_hellos().await;
             let others = responses

@@ -138,10 +138,8 @@ impl Hello {
 
     pub(super) fn decode_response(bytes: &[u8]) -> Result<(Self, KnownAddresses), HelloError> {
         let mut reader = Reader::new(bytes);
-        let (mut hello, mut known) = (
-            Self::read_fixed_fields(&mut reader)?,
-            KnownAddresses::default(),
-        );
+        let mut hello = Self::read_fixed_fields(&mut reader)?;
+        let mut known = KnownAddresses::default();
         if reader.remaining() > 0 {
             known.peers = Some(reader.array(|reader| {
                 Ok(Peer {
@@ -235,7 +233,8 @@ mod tests {
             &[1, 2, 3, 4],
         ];
         assert_eq!(hello.encode(), fields.concat());
-        let (mut bytes, mut known) = (fields.concat(), KnownAddresses::default());
+        let mut bytes = fields.concat();
+        let mut known = KnownAddresses::default();
         assert_eq!(Hello::decode_response(&bytes), Ok((hello, known.clone())));
         known.peers = Some(vec![peer(2, "b")]);
         bytes.extend([0, 0, 0, 1, 0, 0, 0, 2, 0, 1, b'b', 0x23, 0x85]);
@@ -251,7 +250,8 @@ mod tests {
     #[test]
     fn the_peers_digest_depends_on_the_entries_but_not_their_order() {
         let digest = |peers: &[Peer]| PeersDigest::of(peers);
-        let (a, b) = (peer(1, "a"), peer(2, "b"));
+        let a = peer(1, "a");
+        let b = peer(2, "b");
         assert_eq!(
             digest(&[a.clone(), b.clone()]),
             digest(&[b.clone(), a.clone()])

@@ -24,7 +24,8 @@ pub const IMPORTED_METADATA_FILE: &str = "imported-metadata";
 impl QuorumStartup {
     /// At the first start after an import or restore, creates the quorum or waits until another node has done so. Otherwise does nothing.
     pub(super) async fn bootstrap_after_import(&self) -> Result<(), QuorumError> {
-        let (disk, dir) = (&*self.config.disk, &self.config.log_dir);
+        let disk = &*self.config.disk;
+        let dir = &self.config.log_dir;
         let path = dir.with_file_name(IMPORTED_METADATA_FILE);
         let failed = |source| QuorumError::Imported {
             path: path.clone(),
@@ -83,7 +84,9 @@ impl QuorumStartup {
         file: &dyn ottla_raft::fs::File,
         initial_voter: InitialVoter,
     ) -> io::Result<()> {
-        let (disk, dir, node) = (&*self.config.disk, &self.config.log_dir, self.config.node);
+        let disk = &*self.config.disk;
+        let dir = &self.config.log_dir;
+        let node = self.config.node;
         let mut state = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
         file.read_at(0, &mut state)?;
         let image = snapshot::decode(&state).map_err(|error| {

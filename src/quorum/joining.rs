@@ -82,10 +82,8 @@ impl JoinClient {
 
     /// Asks the cluster to reserve an id for this node, and retries indefinitely.
     pub async fn request_node_id(&self, security: &ClientSecurity) -> BrokerId {
-        let (connections, request) = (
-            Peers::new(None, &[], security),
-            JoinRequest::Id(self.record.clone()),
-        );
+        let connections = Peers::new(None, &[], security);
+        let request = JoinRequest::Id(self.record.clone());
         loop {
             if let Outcome::Id(id) = await_join_decision(&connections, &self.seeds, None, &request)
                 .await
@@ -100,7 +98,8 @@ impl JoinClient {
     /// Whether any reachable node that is named in `--peers` or `--join` has this node's id among its members.
     /// This is only a query, not a request to join.
     pub async fn any_peer_lists_this_node(config: &NodeConfig, security: &ClientSecurity) -> bool {
-        let (connections, node) = (Peers::new(None, &[], security), config.node_id);
+        let connections = Peers::new(None, &[], security);
+        let node = config.node_id;
         let peers = config.peers.iter().chain(&config.membership.join);
         for peer in peers.filter(|it| it.id != Some(node)) {
             if connections
@@ -120,10 +119,12 @@ impl JoinClient {
         manager: Arc<MembershipManager>,
         admission: watch::Sender<AdmissionStatus>,
     ) {
-        let (mut retry, started) = (JoinBackoff::default(), Instant::now());
+        let mut retry = JoinBackoff::default();
+        let started = Instant::now();
         let connections = &manager.peer_poller.connections;
         loop {
-            let (metrics, sent) = (manager.raft.metrics(), clock::mono());
+            let metrics = manager.raft.metrics();
+            let sent = clock::mono();
             let Some(joining_node) = self.describe_this_node(&manager, &metrics).await else {
                 return;
             };
@@ -217,10 +218,8 @@ impl JoinClient {
         manager: &MembershipManager,
         metrics: &Metrics,
     ) -> Option<JoiningNode> {
-        let (me, roster) = (
-            manager.peer_poller.listener_state.hello(),
-            manager.peer_poller.connections.roster(),
-        );
+        let me = manager.peer_poller.listener_state.hello();
+        let roster = manager.peer_poller.connections.roster();
         let is_unlisted = roster
             .own_address()
             .is_none_or(|own| !roster.is_configured_peer_address(&own));
@@ -371,7 +370,8 @@ async fn send_join_request_to_targets(
     me: Option<&Hello>,
     request: &JoinRequest,
 ) -> Result<JoinResponse, JoinFailure> {
-    let (bytes, mut failures) = (request.encode(), Vec::new());
+    let bytes = request.encode();
+    let mut failures = Vec::new();
     for target in targets {
         let mut response = send_join_request_to_target(connections, &target, me, &bytes).await;
         if let Ok(JoinResponse {

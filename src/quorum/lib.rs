@@ -502,7 +502,8 @@ impl QuorumStartup {
         let mut machine = Some(machine);
         let mut warning = ThrottledWarning::default();
         let me = self.listener_state.hello();
-        let (is_alone, dir) = (self.is_standalone(), self.config.log_dir.clone());
+        let is_alone = self.is_standalone();
+        let dir = self.config.log_dir.clone();
         if me.is_initialized && is_alone {
             return Err(QuorumError::LogElsewhere { dir });
         }
@@ -671,7 +672,8 @@ impl QuorumStartup {
             node_id(self.config.node),
             DirectoryId(*self.listener_state.hello().directory.as_bytes()),
         );
-        let (disk, dir) = (self.config.disk.clone(), self.config.log_dir.clone());
+        let disk = self.config.disk.clone();
+        let dir = self.config.log_dir.clone();
         let machine = machine.take();
         let machine = machine.ok_or(ottla_raft::StartError::Config("started twice"))?;
         let raft = Raft::start(

@@ -104,8 +104,10 @@ impl MembershipManager {
 
     /// The main loop of the membership manager. It runs until the node stops.
     pub(super) async fn run(self: Arc<Self>) {
-        let (mut leaderless, mut leader_state) = (0_u32, LeaderState::default());
-        let (mut leadership, me) = (self.raft.leadership(), self.raft.node());
+        let mut leaderless = 0_u32;
+        let mut leader_state = LeaderState::default();
+        let mut leadership = self.raft.leadership();
+        let me = self.raft.node();
         let mut greeted = None;
         loop {
             // The last branch wakes the task as soon as this node becomes the leader. An operator may be waiting for it to finish a voter
@@ -228,10 +230,8 @@ impl MembershipManager {
     /// - the nodes that recently asked to join;
     /// - the nodes of `--peers` that answer and belong to this quorum, unless they were added with `--join`.
     async fn poll_reachable_nodes(&self) -> Vec<Seen> {
-        let (responses, me) = (
-            self.peer_poller.request_hellos().await,
-            self.peer_poller.listener_state.hello(),
-        );
+        let responses = self.peer_poller.request_hellos().await;
+        let me = self.peer_poller.listener_state.hello();
         let mut admissions = self.lock_admission_state();
         let is_stranger = |response: &&PeerResponse| {
             response
@@ -289,11 +289,9 @@ impl MembershipManager {
     }
 
     async fn log_missing_voters(&self) {
-        let (mut seen, metrics, me) = (
-            self.poll_reachable_nodes().await,
-            self.raft.metrics(),
-            self.peer_poller.listener_state.hello(),
-        );
+        let mut seen = self.poll_reachable_nodes().await;
+        let metrics = self.raft.metrics();
+        let me = self.peer_poller.listener_state.hello();
         if metrics.voters.is_empty() && self.peer_poller.peers.is_empty() {
             // This node is still joining, and `JoinClient::maintain_membership` already logs why it has not been admitted.
             return;
@@ -341,7 +339,8 @@ impl LeaderState {
         seen: &[Seen],
         registry: &NodeRegistry,
     ) -> BTreeSet<NodeId> {
-        let (before, now) = (std::mem::take(&mut self.known_since), Instant::now());
+        let before = std::mem::take(&mut self.known_since);
+        let now = Instant::now();
         let nodes = metrics.replicas.keys().copied().chain(registry.nodes());
         self.known_since = nodes
             .map(|node| (node, before.get(&node).copied().unwrap_or(now)))

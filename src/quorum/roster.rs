@@ -246,7 +246,8 @@ mod tests {
 
     #[test]
     fn a_joined_node_calls_only_nodes_that_know_its_actual_address() {
-        let (id, other) = (BrokerId::from_wire(4), roster_of_node_1(&["a", "b", "c"]));
+        let id = BrokerId::from_wire(4);
+        let other = roster_of_node_1(&["a", "b", "c"]);
         let judge_from = |address: &str| {
             let roster = AddressRoster::new(id, &[]);
             roster.set_own_address(address.to_owned());
@@ -310,7 +311,8 @@ mod tests {
 
     #[test]
     fn a_moved_node_checks_its_old_address_for_a_process_with_its_id() {
-        let (old, moved) = (["a", "b", "c"], roster_of_node_1(&["x", "b", "c"]));
+        let old = ["a", "b", "c"];
+        let moved = roster_of_node_1(&["x", "b", "c"]);
         let unless = ClusterMatch::OursUnlessTwinAt("a:1".to_owned());
         assert_eq!(check_same_cluster_by_hosts(&moved, "c:1", &old), unless);
         assert!(moved.is_other_process_with_own_id(&hello(1, &peers(&old)), None));

@@ -376,10 +376,8 @@ fn offer(body: &[u8]) -> Result<Offer> {
     {
         return Err(unsupported("schemaTagsToAdd and schemaTagsToRemove"));
     }
-    let (id, version) = (
-        document.id.filter(|it| *it >= 0),
-        document.version.filter(|it| *it > 0),
-    );
+    let id = document.id.filter(|it| *it >= 0);
+    let version = document.version.filter(|it| *it > 0);
     let mut content = document.into_content().map_err(invalid)?;
     if content.annotations.size() > ANNOTATION_BYTES_MAX {
         return Err(invalid(format!(

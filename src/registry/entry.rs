@@ -163,10 +163,8 @@ fn number(object: &Value, name: &str) -> Result<i32, String> {
 fn registration(value: &[u8]) -> Result<Registration, String> {
     let document: Document = serde_json::from_slice(value)
         .map_err(|error| format!("its value is malformed at column {}", error.column()))?;
-    let (id, is_deleted) = (
-        document.id.ok_or("it has no id")?,
-        document.deleted == Some(true),
-    );
+    let id = document.id.ok_or("it has no id")?;
+    let is_deleted = document.deleted == Some(true);
     let guid = document
         .md5
         .as_ref()

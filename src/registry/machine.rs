@@ -216,7 +216,8 @@ impl RegistryMachine {
             return Ok(());
         }
         let records = self.registry.records(&entries);
-        let (record_count, max) = (records.len(), cx.settings.batch_bytes_max);
+        let record_count = records.len();
+        let max = cx.settings.batch_bytes_max;
         let bytes = batch_of(&records, cx.wall).filter(|it| it.len() <= max);
         let bytes = bytes.ok_or_else(|| {
             Code::SchemaTooLarge.because(format!(

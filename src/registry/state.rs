@@ -177,7 +177,8 @@ impl Registry {
     pub(crate) fn records(&self, entries: &[Entry]) -> Vec<(String, Option<String>)> {
         let mut records = Vec::new();
         for entry in entries {
-            let (key, value) = (entry.key(), entry.value());
+            let key = entry.key();
+            let value = entry.value();
             if value.is_none() {
                 let from = self.spellings.range((key.clone(), String::new())..);
                 let others = from.take_while(|(own, _)| *own == key);

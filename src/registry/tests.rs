@@ -53,7 +53,8 @@ impl World {
     }
 
     fn loading(log: Vec<Written>, epoch: i32) -> Self {
-        let (id, mut image) = ([7; 16], MetadataImage::default());
+        let id = [7; 16];
+        let mut image = MetadataImage::default();
         let state = PartitionState {
             replicas: vec![1],
             directories: vec![[0; 16]],

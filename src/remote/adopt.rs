@@ -69,25 +69,24 @@ async fn search(
         .iter()
         .map(|it| it.nonce)
         .collect();
-    let (remains, lowest) = (
-        Remains {
-            bucket,
-            directory,
-            chunks,
-            in_backups: OnceCell::new(),
-        },
-        if survey.is_recorded {
-            survey.log.start
-        } else {
-            0
-        },
-    );
+    let remains = Remains {
+        bucket,
+        directory,
+        chunks,
+        in_backups: OnceCell::new(),
+    };
+    let lowest = if survey.is_recorded {
+        survey.log.start
+    } else {
+        0
+    };
 
     let local_end = survey
         .segments
         .last()
         .map_or(survey.local_start, |it| it.end.get());
-    let (mut best, mut contradicted): (Option<RemoteLog>, _) = (None, None);
+    let mut best: Option<RemoteLog> = None;
+    let mut contradicted = None;
     for name in names.iter().filter(|it| it.number >= joint) {
         let Some(named) = remains.log_of(name).await? else {
             continue;
@@ -230,10 +229,8 @@ impl Remains<'_> {
         log: RemoteLog,
         joint: i64,
     ) -> Result<Option<RemoteLog>> {
-        let (log, destination) = (
-            log.starting_at(self.lowest_complete_offset(&log).await?),
-            Destination::new(self.directory, survey.generation),
-        );
+        let log = log.starting_at(self.lowest_complete_offset(&log).await?);
+        let destination = Destination::new(self.directory, survey.generation);
         let mut chunks = self.bucket.all_chunks(self.directory, &log).await?;
         chunks.retain(|it| it.extent.end <= joint);
         let Some(end) = chunks

@@ -250,7 +250,8 @@ fn sorted_facts(image: &MetadataImage) -> Result<(Vec<Record>, Vec<Record>)> {
         .apply_records(&purges.chain(transactions).collect::<Vec<_>>())
         .map_err(|error| Error::Local(error.to_string()))?;
 
-    let (mut facts, mut secrets) = (Vec::new(), Vec::new());
+    let mut facts = Vec::new();
+    let mut secrets = Vec::new();
     for record in reduced.to_records() {
         match &record {
             Record::Config {

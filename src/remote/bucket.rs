@@ -162,7 +162,8 @@ impl Bucket {
 
     /// The objects of one kind in a directory, with the highest number first.
     pub async fn list(&self, directory: Directory, kind: Kind) -> Result<Vec<Name>> {
-        let (mut listing, mut names) = (self.store.list(&directory.to_string()), Vec::new());
+        let mut listing = self.store.list(&directory.to_string());
+        let mut names = Vec::new();
         while let Some(listed) = listing.try_next().await? {
             names.extend(
                 Name::parse(&listed.name).filter(|it| it.directory == directory && it.kind == kind),
@@ -191,7 +192,8 @@ impl Bucket {
             } else {
                 Buffers::default().take()
             };
-            let (mut whole, parts) = (None, &mut buffer.bytes);
+            let mut whole = None;
+            let parts = &mut buffer.bytes;
             let mut checksum = crc32fast::Hasher::new();
             let mut take = |part: Bytes| {
                 // Hash each part while it is in the CPU cache, which the whole object would not

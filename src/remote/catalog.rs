@@ -62,7 +62,8 @@ impl Entry {
 pub async fn entries(bucket: &Bucket, image: &MetadataImage) -> Result<Vec<Entry>> {
     let mut all: BTreeMap<i64, Entry> = BTreeMap::new();
     for backup in image.remote().backups() {
-        let (id, generation) = (backup.object.number, backup.object.generation);
+        let id = backup.object.number;
+        let generation = backup.object.generation;
         all.insert(
             id,
             Entry {

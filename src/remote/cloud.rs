@@ -232,7 +232,8 @@ impl Cloud {
     }
 
     async fn upload(&self, name: &str, bytes: Bytes) -> object_store::Result<()> {
-        let (path, uploads) = (self.path(name), &self.uploads);
+        let path = self.path(name);
+        let uploads = &self.uploads;
         let stored = loop {
             let has_checksum = uploads.need_checksums.get();
             let client = self
@@ -382,7 +383,8 @@ impl Store for Cloud {
         } else {
             DELETE_COUNT
         };
-        let (mut refused, mut first_reason) = (Vec::new(), None);
+        let mut refused = Vec::new();
+        let mut first_reason = None;
         for batch in names.chunks(count) {
             for (name, refusal) in batch.iter().zip(self.delete_batch(batch).await?) {
                 if let Some(reason) = refusal {

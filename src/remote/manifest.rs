@@ -150,7 +150,8 @@ impl Bucket {
         (offset, timestamp): (i64, i64),
         count: usize,
     ) -> Result<Vec<Span>> {
-        let (offset, mut found) = (offset.max(log.start), Vec::new());
+        let offset = offset.max(log.start);
+        let mut found = Vec::new();
         let is_wanted = |span: &&Span| span.max_timestamp >= timestamp;
         let manifest = self.manifest(directory, log).await?;
         for page in above(&manifest.pages, offset).iter().filter(is_wanted) {
@@ -308,7 +309,8 @@ impl Bucket {
                 .pages
                 .push(self.write_page(destination, full).await?);
         }
-        let (end, last_epoch) = (manifest.end(), manifest.last_epoch);
+        let end = manifest.end();
+        let last_epoch = manifest.last_epoch;
         let object = self
             .put(destination, Kind::Manifest, end, manifest.encode()?)
             .await?;
@@ -344,7 +346,8 @@ mod tests {
             size: u64::MAX,
             checksum: u32::MAX,
         };
-        let (span, page_chunks) = (joined(object, &[]), Limits::default().page_chunks);
+        let span = joined(object, &[]);
+        let page_chunks = Limits::default().page_chunks;
         let fullest = Manifest {
             pages: vec![span; 1_000_000 / page_chunks],
             chunks: vec![span; page_chunks - 1],

@@ -125,7 +125,8 @@ impl Bucket {
         survey: &Survey,
         source: &dyn Source,
     ) -> Result<Option<RemoteLog>> {
-        let (log, destination) = (&survey.log, Destination::new(directory, survey.generation));
+        let log = &survey.log;
+        let destination = Destination::new(directory, survey.generation);
         let mut losses = self
             .losses(directory, log, &survey.lost.keys().copied().collect())
             .await?;

@@ -87,7 +87,8 @@ impl DirectoryNeeds {
         bucket: &Bucket,
         directory: Directory,
     ) -> (Objects, Result<()>) {
-        let (mut all, mut result) = (self.manifests.clone(), Ok(()));
+        let mut all = self.manifests.clone();
+        let mut result = Ok(());
         for log in self.logs() {
             match bucket.references(directory, log).await {
                 Ok(objects) => all.extend(objects.into_iter().map(|it| (it.1.nonce, it))),

@@ -80,7 +80,8 @@ pub async fn renew(bucket: &Bucket, quorum: &dyn Quorum) -> Result<()> {
     }
     let store = &*bucket.store;
     for race in 1..=RACES_MAX {
-        let (base, stamps) = (recorded(quorum), listed(bucket, LISTED_MAX).await?);
+        let base = recorded(quorum);
+        let stamps = listed(bucket, LISTED_MAX).await?;
         let next = Stamp {
             number: check(bucket, quorum, &stamps).await?.saturating_add(1),
             nonce: store.nonce(),

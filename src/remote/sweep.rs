@@ -182,7 +182,9 @@ impl Sweep<'_> {
 
     async fn records(&mut self) -> Result<()> {
         // Stores list a directory's objects together, so only one directory's names are in memory at a time.
-        let (mut current, mut needed, mut doomed) = (None, Objects::new(), Vec::new());
+        let mut current = None;
+        let mut needed = Objects::new();
+        let mut doomed = Vec::new();
         let mut unseen: BTreeMap<Directory, usize> = BTreeMap::new();
         let bucket = self.bucket;
         let count_own = |objects: &Objects| {
@@ -210,12 +212,10 @@ impl Sweep<'_> {
                         .skipped
                         .extend(result.err().map(|error| (directory, error)));
                 }
-                let (unseen, object) = (
-                    unseen
-                        .entry(directory)
-                        .or_insert_with(|| count_own(&needed)),
-                    needed.get(&name.nonce),
-                );
+                let unseen = unseen
+                    .entry(directory)
+                    .or_insert_with(|| count_own(&needed));
+                let object = needed.get(&name.nonce);
                 if object.is_some() && self.order.damaged.contains(&name.nonce) {
                     self.swept.damaged.insert(name.nonce);
                 } else if object.is_some_and(|(_, it)| it.size == listed.size) {
@@ -250,7 +250,8 @@ impl Sweep<'_> {
 
     /// Deletes the objects, and returns the names of those that the store did not refuse to delete.
     async fn delete(&mut self, objects: Vec<(Name, u64)>) -> Result<Vec<Name>> {
-        let (mut refused, mut deleted) = (BTreeSet::new(), Vec::new());
+        let mut refused = BTreeSet::new();
+        let mut deleted = Vec::new();
         if !self.order.is_dry_run && !objects.is_empty() {
             let result = self
                 .bucket

@@ -73,7 +73,8 @@ pub async fn trim(leader: &dyn Leader) -> Result<Survey> {
 /// uploaded even if they are not due.
 pub async fn advance(bucket: &Bucket, leader: &dyn Leader, forced_end: i64) -> Result<bool> {
     let survey = trim(leader).await?;
-    let (directory, generation) = (leader.directory(), survey.generation);
+    let directory = leader.directory();
+    let generation = survey.generation;
     let destination = Destination::new(directory, generation);
     let mut log = survey.log;
     if survey.may_have_forgotten || survey.has_gap() {

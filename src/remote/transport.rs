@@ -42,10 +42,8 @@ impl HttpService for Transport {
             let query = request.uri().query().unwrap_or_default();
             query.split('&').any(|it| words.contains(&it))
         };
-        let (is_batch, is_listing) = (
-            query_has(["delete", "comp=batch"]),
-            query_has(["list-type=2", "comp=list"]),
-        );
+        let is_batch = query_has(["delete", "comp=batch"]);
+        let is_listing = query_has(["list-type=2", "comp=list"]);
         let response = self.follow(request.clone()).await?;
         if response.status().is_success() && !is_batch && !is_listing {
             return Ok(response);
@@ -129,7 +127,8 @@ impl Transport {
                 .iter()
                 .any(|it| request.uri().path().ends_with(it));
         let (head, body) = request.into_parts();
-        let (size, began) = (body.content_length(), Instant::now());
+        let size = body.content_length();
+        let began = Instant::now();
         let (body, silent) = silence::sending(body, self.inactivity_timeout, &self.stretch);
         let request = hyper::Request::from_parts(head, body)
             .try_into()

@@ -72,7 +72,8 @@ impl Bucket {
         Range { start: first, end }: Range<i64>,
         source: &dyn Source,
     ) -> Result<Vec<Span>> {
-        let (began, mut chunks) = (source.now(), Vec::new());
+        let began = source.now();
+        let mut chunks = Vec::new();
         let uploads = stream::try_unfold(first, async |start| {
             if start >= end || (start > first && source.now().millis_since(began) > STEP_MILLIS_MAX)
             {
@@ -85,7 +86,8 @@ impl Bucket {
                 end,
                 max_timestamp,
             } = source.excerpt(start..end).await?;
-            let (end, max_timestamp) = (end.get(), max_timestamp.as_millis());
+            let end = end.get();
+            let max_timestamp = max_timestamp.as_millis();
             source.pace(records_bytes).await;
             let newest_ms = if max_timestamp < 0 {
                 source.now().as_millis()

@@ -32,7 +32,8 @@ pub async fn verify(
     after: Option<Name>,
     inspector: &dyn Inspector,
 ) -> Result<Vec<(i64, Error)>> {
-    let (mut needs, mut unreadable) = (Needs::default(), Vec::new());
+    let mut needs = Needs::default();
+    let mut unreadable = Vec::new();
     for entry in catalog::entries(bucket, image)
         .await?
         .iter()

@@ -59,7 +59,8 @@ impl Window {
 impl Turn<'_> {
     /// Halves the window if the transfer took longer than `timeout`, and widens a full window if it was fast.
     pub fn took(&self, time: Duration, timeout: Duration) {
-        let (size, running) = (self.0.size.get(), self.0.running.get());
+        let size = self.0.size.get();
+        let running = self.0.running.get();
         if time >= timeout {
             self.0.size.set((size / 2).max(SIZE_MIN));
         } else if time < timeout / 2 && running >= size {

@@ -228,7 +228,8 @@ impl Directories {
         if replica.directory().is_some() {
             return;
         }
-        let (key, assigned) = (replica.key(), replica.assigned_directory());
+        let key = replica.key();
+        let assigned = replica.assigned_directory();
         let home = self.directory_with_log(key, assigned).map(|dir| dir.id());
         let home = home.or_else(|| {
             self.find_by_id(assigned)
@@ -382,8 +383,10 @@ impl Directories {
         config: Arc<LogConfig>,
     ) {
         let key = log_key(replica.key());
-        let (directories, topic) = (self.clone(), replica.topic().clone());
-        let (home, settings) = (dir.clone(), config.clone());
+        let directories = self.clone();
+        let topic = replica.topic().clone();
+        let home = dir.clone();
+        let settings = config.clone();
         let done = move |result: Result<PartitionLog, OpenError>| {
             match result {
                 Ok(log) => {
@@ -437,7 +440,8 @@ impl Directories {
             Some(Ok(log)) => Ok(self.on_opened(home, replica, log)),
             Some(Err(error)) => {
                 let failure = to_open_failure(&error);
-                let (log, error) = (log_key(replica.key()), &error as &dyn std::error::Error);
+                let log = log_key(replica.key());
+                let error = &error as &dyn std::error::Error;
                 tracing::warn!(%log, error, "could not open a log during its move to another directory");
                 Err(failure)
             }
@@ -455,10 +459,12 @@ impl Directories {
         let Some(home) = replica.directory().and_then(|id| self.find_by_id(id)) else {
             return replica.post_repair_result(Err(OpenFailure::Offline), false);
         };
-        let (directories, dir) = (self.clone(), home.clone());
+        let directories = self.clone();
+        let dir = home.clone();
         let done = move |Repaired { log, is_done }| {
             let opened = log.map(|log| directories.on_opened(&dir, &replica, log)).map_err(|error| {
-        let (log, error) = (log_key(replica.key()), &error as &dyn std::error::Error);
+        let log = log_key(replica.key());
+        let error = &error as &dyn std::error::Error;
         tracing::error!(%log, error, "could not open a log after a repair: it is offline");
         OpenFailure::Offline
     });

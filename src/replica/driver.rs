@@ -573,7 +573,8 @@ impl Driver {
         if let AssignedRole::Follow(following) = &role {
             self.carry_alignment_over(following);
         }
-        let (bounds, high_watermark) = (self.log_bounds(), self.opened_high_watermark);
+        let bounds = self.log_bounds();
+        let high_watermark = self.opened_high_watermark;
         let event = match role {
             AssignedRole::Lead(leadership) => effect::Event::Lead {
                 leadership,

@@ -44,10 +44,8 @@ mod tests {
 
     #[test]
     fn above_the_limit_the_follower_with_the_oldest_fetch_is_forgotten() {
-        let (id, at) = (
-            |id| BrokerId::from_wire(id).unwrap(),
-            MonoMillis::from_millis,
-        );
+        let id = |id| BrokerId::from_wire(id).unwrap();
+        let at = MonoMillis::from_millis;
         let fetches = LastFetches::default();
         fetches.record_fetch(id(1), at(9));
         fetches.record_fetch(id(1), at(8));

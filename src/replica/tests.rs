@@ -282,7 +282,8 @@ impl TestBroker {
         let made = Arc::new(Mutex::new(None));
         let tell = made.clone();
         let done = move |log: Result<_, _>| *tell.lock() = log.ok();
-        let (log_key, config) = (Replicas::log_key(replica_key()), Arc::default());
+        let log_key = Replicas::log_key(replica_key());
+        let config = Arc::default();
         world.dir.create(log_key, "t", config, Box::new(done));
         world.run_io();
         let log = made.lock().take().unwrap();
@@ -977,7 +978,8 @@ fn flushed_records_survive_a_power_cut() {
             acknowledged += 1;
         }
         world.produce(Acks::All, LONG_TIMEOUT);
-        let (disk, flags) = (world.disk.clone(), world.flags.clone());
+        let disk = world.disk.clone();
+        let flags = world.flags.clone();
         disk.crash(seed);
         drop(world);
         let world = TestBroker::start_on_disk(disk, flags);
@@ -998,7 +1000,8 @@ fn requests_wait_for_the_recovery_scan_of_their_log() {
     world.produce(Acks::All, LONG_TIMEOUT);
     world.run_io();
     world.produce(Acks::All, LONG_TIMEOUT);
-    let (disk, flags) = (world.disk.clone(), world.flags.clone());
+    let disk = world.disk.clone();
+    let flags = world.flags.clone();
     disk.crash(3);
     drop(world);
     let world = TestBroker::start_without_recovery(disk, flags);
@@ -1120,7 +1123,8 @@ fn a_shutdown_does_not_wait_for_logs_that_cannot_be_closed() {
 
     let dirty = TestBroker::with_open_log(&[]);
     dirty.produce(Acks::All, LONG_TIMEOUT);
-    let (disk, flags) = (dirty.disk.clone(), dirty.flags.clone());
+    let disk = dirty.disk.clone();
+    let flags = dirty.flags.clone();
     disk.crash(1);
     drop(dirty);
     let waiting = TestBroker::start_without_recovery(disk, flags);

@@ -142,7 +142,8 @@ mod tests {
             let throttle = Throttle::default();
             throttle.set(Some(10_000));
             throttle.passed(at_millis(0), 0);
-            let (mut now, mut bytes) = (0, 0);
+            let mut now = 0;
+            let mut bytes = 0;
             while now < 100_000 {
                 if let Some(wait) = throttle.closed_for(at_millis(now)) {
                     now += u64::try_from(wait.as_millis()).unwrap();

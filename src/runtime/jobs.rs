@@ -92,9 +92,10 @@ impl Runner {
             builder.enable_io();
         }
         let runtime = builder.enable_time().build()?;
-        let (handle, mut reporter) = (runtime.handle().clone(), self.problems.reporter());
-        let ((stop, mut stopped), (work_sender, work_receiver)) =
-            (oneshot::channel(), oneshot::channel::<Work>());
+        let handle = runtime.handle().clone();
+        let mut reporter = self.problems.reporter();
+        let (stop, mut stopped) = oneshot::channel();
+        let (work_sender, work_receiver) = oneshot::channel::<Work>();
         let run = move || {
             LocalSet::new().block_on(&runtime, async {
                 let Ok(work) = work_receiver.await else { return };
@@ -149,8 +150,10 @@ mod tests {
 
     #[test]
     fn a_job_that_returns_is_reported_and_a_stop_waits_for_the_others() {
-        let (problems, held) = (Problems::default(), Arc::new(()));
-        let (mut runner, holder) = (Runner::new(&problems), held.clone());
+        let problems = Problems::default();
+        let held = Arc::new(());
+        let mut runner = Runner::new(&problems);
+        let holder = held.clone();
         let lasting = async move || {
             std::future::pending::<()>().await;
             drop(holder);

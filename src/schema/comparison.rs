@@ -105,7 +105,8 @@ impl Comparison {
         if let Some(verdict) = self.verdicts.get(&pair) {
             return self.reasons.extend(verdict.clone());
         }
-        let (reasons, assumed) = (self.reasons.len(), self.assumed.len());
+        let reasons = self.reasons.len();
+        let assumed = self.assumed.len();
         self.verdicts.insert(pair, None);
         self.assumed.push(pair);
         self.depth += 1;

@@ -73,7 +73,8 @@ impl AuditLog {
         let time = jiff::Timestamp::from_millisecond(clock::wall().as_millis()).unwrap_or_default();
         let time = &format!("{time:.3}");
         let line = |act| serde_json::to_string(&Line { time, act }).unwrap_or_default() + "\n";
-        let (lines, target): (String, _) = (acts.iter().map(line).collect(), self.target.clone());
+        let lines: String = acts.iter().map(line).collect();
+        let target = self.target.clone();
         let reporter = self.reporter.clone();
         let write = async move {
             let written = match &target {

@@ -108,7 +108,8 @@ impl<'a> Authorizer<'a> {
             return Verdict::SuperUser;
         }
         let (kind, name) = resource.parts();
-        let (mut is_covered, mut allowing) = (false, None);
+        let mut is_covered = false;
+        let mut allowing = None;
         let topic = topic_of_subject(name).filter(|_| kind == ResourceType::Topic);
         for acls in std::iter::once(name)
             .chain(topic)

@@ -74,10 +74,8 @@ impl<'a> Logins<'a> {
         }
         let (listeners, mut refusal) =
             self.reachable("no listener accepts password authentication");
-        let (users, worker) = (
-            &self.security.http.users,
-            self.security.http.worker.as_ref(),
-        );
+        let users = &self.security.http.users;
+        let worker = self.security.http.worker.as_ref();
         let mut hashes = BTreeSet::new();
         for listener in listeners.map(|policy| &policy.users) {
             for mechanism in listener.mechanisms() {

@@ -17,7 +17,9 @@ pub struct Plain<'a> {
 impl<'a> Plain<'a> {
     pub fn parse(message: &'a [u8]) -> Option<Self> {
         let mut fields = str::from_utf8(message).ok()?.split('\0');
-        let (acting, user, password) = (fields.next()?, fields.next()?, fields.next()?);
+        let acting = fields.next()?;
+        let user = fields.next()?;
+        let password = fields.next()?;
         let is_whole = fields.next().is_none() && !user.is_empty() && !password.is_empty();
         is_whole.then_some(Self {
             acting,

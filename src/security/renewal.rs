@@ -29,7 +29,8 @@ pub(super) struct FollowedListener {
 impl FollowedListener {
     fn problem(&self) -> Option<Problem> {
         let of_client = || self.client.as_ref()?.failure();
-        let (name, error) = (&self.listener, self.server.failure().or_else(of_client)?);
+        let name = &self.listener;
+        let error = self.server.failure().or_else(of_client)?;
         let message = format!("the listener {name} still uses its previous certificates: {error}");
         Some(Problem::new(Code::CertificateNotLoaded, message).affecting("listener", [name]))
     }

@@ -80,7 +80,8 @@ impl Security {
             renewal: Renewal::new(node, metadata.clone()),
             reloader: None,
         };
-        let (mut listeners, mut to_brokers) = (Vec::new(), ClientSecurity::default());
+        let mut listeners = Vec::new();
+        let mut to_brokers = ClientSecurity::default();
         for listener in &config.listeners {
             listeners.push(Arc::new(builder.policy(listener)?));
             if listener.name == node.inter_broker_listener && node.is_clustered() {
@@ -140,7 +141,8 @@ impl Security {
         &self,
         change: impl FnOnce(&mut Overrides),
     ) -> Result<(), SetupError> {
-        let (renewal, mut overrides) = (self.renewal.clone(), self.renewal.overrides());
+        let renewal = self.renewal.clone();
+        let mut overrides = self.renewal.overrides();
         change(&mut overrides);
         let Some(reloader) = &self.reloader else {
             // The node has no TLS listener, so the check reads no file.

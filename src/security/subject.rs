@@ -35,7 +35,8 @@ pub fn distinguished_name(certificate: &[u8]) -> Option<String> {
 }
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
-    let (number, value) = (attribute.attr_type().to_id_string(), attribute.attr_value());
+    let number = attribute.attr_type().to_id_string();
+    let value = attribute.attr_value();
     let name = NAMES
         .iter()
         .find(|(known, _)| *known == number)
@@ -125,7 +126,8 @@ impl MappingRules {
     /// # Errors
     /// [`RuleError`].
     pub fn parse(text: &str) -> Result<Self, RuleError> {
-        let (mut rest, mut rules) = (text.trim(), Vec::new());
+        let mut rest = text.trim();
+        let mut rules = Vec::new();
         while !rest.is_empty() {
             let found = RULE
                 .captures(rest)

@@ -96,9 +96,11 @@ mod tests {
 
     #[test]
     fn connections_of_one_client_count_together_until_the_last_one_ends() {
-        let (node, user) = (Arc::<Callers>::default(), Arc::from("User:a"));
+        let node = Arc::<Callers>::default();
+        let user = Arc::from("User:a");
         let connect = || node.of(&user, &"\u{e9}".repeat(300), [127, 0, 0, 1].into());
-        let (first, second) = (connect(), connect());
+        let first = connect();
+        let second = connect();
         first.served(10, 20);
         drop(first);
         assert_eq!(second.counts(), [1, 10, 20]);

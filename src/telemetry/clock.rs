@@ -41,7 +41,8 @@ static CONFIRMED: AtomicI64 = AtomicI64::new(UNCHECKED);
 /// This is the system's time, unless a node has found it wrong (decision 0045). It is then the time of the other nodes. If they cannot
 /// decide, it is the later of the two candidates, because whatever is stamped too early would expire too early.
 pub fn wall() -> WallMillis {
-    let (system, origin) = (system(), ORIGIN.load(Relaxed));
+    let system = system();
+    let origin = ORIGIN.load(Relaxed);
     if origin == UNCHECKED {
         return system;
     }

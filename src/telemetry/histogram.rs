@@ -59,7 +59,8 @@ impl Histogram {
     #[expect(clippy::cast_precision_loss, reason = "it is an estimate")]
     pub fn quantile(&self, share: f64) -> Duration {
         let rank = share * self.count() as f64;
-        let (mut lower, mut below) = (Duration::ZERO, 0.0);
+        let mut lower = Duration::ZERO;
+        let mut below = 0.0;
         for (upper, count) in self.cumulative() {
             let count = count as f64;
             if count >= rank {

@@ -65,7 +65,8 @@ impl CallSite {
 }
 
 fn digest(event: &Event<'_>, is_of_client: bool) -> u64 {
-    let (mut hasher, mut text) = (DefaultHasher::new(), String::new());
+    let mut hasher = DefaultHasher::new();
+    let mut text = String::new();
     event.record(&mut |field: &Field, value: &dyn Debug| {
         text.clear();
         let _ = write!(text, "{value:?}");
@@ -86,7 +87,8 @@ impl<S: Subscriber> Layer<S> for Repeats {
             return true;
         }
         let is_of_client = call_site.fields().field(PEER).is_some();
-        let (now, digest) = (crate::clock::mono(), digest(event, is_of_client));
+        let now = crate::clock::mono();
+        let digest = digest(event, is_of_client);
         let mut call_sites = self.0.lock();
         let count =
             call_sites

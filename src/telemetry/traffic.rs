@@ -149,8 +149,10 @@ mod tests {
 
     #[test]
     fn a_topic_counts_until_its_last_replica_goes_and_the_total_for_ever() {
-        let (node, name) = (Arc::<Traffic>::default(), Arc::from("t"));
-        let (first, second) = (node.of(&name), node.of(&name));
+        let node = Arc::<Traffic>::default();
+        let name = Arc::from("t");
+        let first = node.of(&name);
+        let second = node.of(&name);
         first.add(|flows| &flows.bytes_in, 7);
         drop(first);
         assert_eq!(node.topics()[0].flows.bytes_in.get(), 7);

@@ -10,8 +10,10 @@ use super::{Agent, local_error, run_blocking};
 /// The names of the backup settings, each with a text for comparing its value between brokers. The
 /// passphrase is represented by its fingerprint.
 pub(super) async fn settings(agent: &Agent) -> Result<Vec<(String, String)>> {
-    let (config, connection) = (&agent.broker.config.remote.backup, agent.connection()?);
-    let (passphrase, id) = (config.passphrase.clone(), connection.id.clone());
+    let config = &agent.broker.config.remote.backup;
+    let connection = agent.connection()?;
+    let passphrase = config.passphrase.clone();
+    let id = connection.id.clone();
     let fingerprint = connection
         .fingerprint
         .get_or_try_init(|| {

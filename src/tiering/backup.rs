@@ -126,10 +126,8 @@ impl Attempt<'_> {
         self.tolerate(&lacks)?;
         let broker = Arc::clone(&agent.broker);
         let mut backup = run_blocking(move || {
-            let (passphrase, defaults) = (
-                broker.config.remote.backup.passphrase.as_ref(),
-                agreement::defaults(&broker.config_layers(&image, None), &image),
-            );
+            let passphrase = broker.config.remote.backup.passphrase.as_ref();
+            let defaults = agreement::defaults(&broker.config_layers(&image, None), &image);
             Backup::new(
                 moment_ms,
                 broker.admin.cluster_id.to_string(),

@@ -110,7 +110,8 @@ pub fn check_new_url(
 }
 
 pub(super) async fn keep(agent: Rc<Agent>) {
-    let (mut candidate, mut is_probed) = (None, false);
+    let mut candidate = None;
+    let mut is_probed = false;
     loop {
         let result = if has_store(&agent.broker) {
             let mut checking = Box::pin(check(&agent, &mut candidate, &mut is_probed));
@@ -147,7 +148,8 @@ pub(super) async fn keep(agent: Rc<Agent>) {
 }
 
 async fn check(agent: &Agent, candidate: &mut Option<String>, is_probed: &mut bool) -> Result<()> {
-    let (image, config) = (agent.image(), &agent.broker.config.remote);
+    let image = agent.image();
+    let config = &agent.broker.config.remote;
     if config.url.is_none() {
         return if image.remote().is_in_use() {
             agent.connection().map(drop)
@@ -230,7 +232,8 @@ fn explained(error: Error) -> Error {
 impl Agent {
     /// The connection to the cluster's directory, as the metadata name it. This sends no request.
     pub(super) fn connection(&self) -> Result<Rc<Connection>> {
-        let (image, config) = (self.image(), &self.broker.config.remote);
+        let image = self.image();
+        let config = &self.broker.config.remote;
         let url = config.url.as_ref().ok_or_else(|| {
             local_error("remote.storage.url is not set: set it on all brokers, and restart them")
         })?;

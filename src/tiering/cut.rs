@@ -181,7 +181,8 @@ pub(super) async fn take(agent: &Rc<Agent>, id: u64, step: Step) -> Result<Outco
         Step::Cut { is_internal } => cut_all(agent, &attempt, is_internal).await?,
         Step::CutSchemas => {
             for partition in agent.led(&|topic| **topic.name() == *schemas::TOPIC) {
-                let (key, mut cuts) = (partition.key(), attempt.cuts.borrow_mut());
+                let key = partition.key();
+                let mut cuts = attempt.cuts.borrow_mut();
                 if let Some(at) = cuts.iter().position(|it| it.partition.key() == key) {
                     cuts.swap_remove(at);
                     attempt.note(
@@ -229,7 +230,8 @@ impl Attempt {
     }
 
     fn start(self: &Rc<Self>, work: LocalBoxFuture<'static, Result<()>>) {
-        let ((work, handle), attempt) = (abortable(work), self.clone());
+        let (work, handle) = abortable(work);
+        let attempt = self.clone();
         self.work.replace(Some(handle));
         task::spawn_local(async move {
             attempt
@@ -246,12 +248,10 @@ fn is_copied(image: &MetadataImage, topic: TopicId) -> bool {
 }
 
 async fn cut_all(agent: &Rc<Agent>, attempt: &Attempt, internal: bool) -> Result<()> {
-    let (image, led) = (
-        agent.image(),
-        agent.led(&|topic| {
-            &**topic.name() != TRANSACTION_TOPIC && is_internal(topic.name()) == internal
-        }),
-    );
+    let image = agent.image();
+    let led = agent.led(&|topic| {
+        &**topic.name() != TRANSACTION_TOPIC && is_internal(topic.name()) == internal
+    });
     let opened = join_all(
         led.iter()
             .filter(|it| it.view().is_err())
@@ -395,14 +395,13 @@ async fn prepare(
 ) -> Result<()> {
     let generation = attempt.generation;
     agent.await_version(version).await?;
-    let (connection, newest) = (
-        agent.connection()?,
-        agent.image().remote().backups().last().copied(),
-    );
+    let connection = agent.connection()?;
+    let newest = agent.image().remote().backups().last().copied();
     agent.confirm(&connection).await?;
     let basis = Some((generation, newest, partial.clone(), anew.clone()));
     if *agent.cuts.basis.borrow() != basis {
-        let (mut copies, mut earlier) = (BTreeMap::new(), Vec::new());
+        let mut copies = BTreeMap::new();
+        let mut earlier = Vec::new();
         // A history that was lost with the quorum may have swept the objects of the backups before it.
         if let Some(newest) = newest.filter(|it| is_same_history(it.object.generation, generation))
         {
@@ -454,7 +453,9 @@ async fn upload_bulk(agent: &Agent, generation: u64, partition: &Partition) -> R
     if partition.replica.is_tiered() {
         rounds::flush(agent, partition).await?;
     }
-    let (goal, size, mut reached) = (led.high_watermark().get(), led.log.size_bytes(), 0);
+    let goal = led.high_watermark().get();
+    let size = led.log.size_bytes();
+    let mut reached = 0;
     let bytes_each = size
         / led
             .log

@@ -37,7 +37,8 @@ pub(super) async fn supply_patch(
     hole: Range<Offset>,
     is_ordered: bool,
 ) -> Result<Option<Lent>> {
-    let (image, searched) = (agent.image(), (key, hole.start));
+    let image = agent.image();
+    let searched = (key, hole.start);
     if is_ordered {
         agent.lacking_ranges.0.borrow_mut().remove(&searched);
     }
@@ -66,10 +67,8 @@ pub(super) async fn supply_patch(
             .cleanup
             .compact,
     };
-    let (generation, mut tried) = (
-        image.remote().store().map_or(0, |it| it.generation),
-        BTreeSet::new(),
-    );
+    let generation = image.remote().store().map_or(0, |it| it.generation);
+    let mut tried = BTreeSet::new();
     let mut until = search.hole.end;
     for entry in catalog::entries(search.bucket, &image)
         .await?
@@ -135,7 +134,8 @@ impl Search<'_> {
             }
             bytes => bytes?,
         };
-        let (mut records, mut end) = (Vec::new(), None);
+        let mut records = Vec::new();
+        let mut end = None;
         for batch in batches(&bytes) {
             let header = batch.header();
             if (self.hole.start..self.hole.end).contains(&header.last_offset()) {

@@ -40,7 +40,8 @@ const ROOM_POLL: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(agent: Rc<Agent>) {
-    let (remote, serving) = (&agent.broker.remote, Rc::new(RefCell::new(BTreeSet::new())));
+    let remote = &agent.broker.remote;
+    let serving = Rc::new(RefCell::new(BTreeSet::new()));
     loop {
         if timeout(TIDY_EVERY, remote.wanted.notified()).await.is_err() {
             remote.cache().wake();
@@ -50,7 +51,8 @@ pub(super) async fn run(agent: Rc<Agent>) {
         let wishes = remote.cache().take_wishes();
         for (place, ahead) in wishes {
             if serving.borrow().len() < WISHES_MAX && serving.borrow_mut().insert(place) {
-                let (agent, serving) = (agent.clone(), serving.clone());
+                let agent = agent.clone();
+                let serving = serving.clone();
                 task::spawn_local(async move {
                     let is_begun = serve(&agent, place, ahead).await;
                     serving.borrow_mut().remove(&place);
@@ -252,7 +254,8 @@ fn create(broker: &Broker, bytes: u64) -> io::Result<Arc<dyn File>> {
     let (_, dir) = roomiest
         .filter(|(available, _)| *available >= bytes + SPARED_BYTES)
         .ok_or(io::ErrorKind::StorageFull)?;
-    let (path, _name) = (dir.join(NEW_FILE), NAME.lock());
+    let path = dir.join(NEW_FILE);
+    let _name = NAME.lock();
     let file = StdFs.open(&path, OpenMode::Create)?;
     StdFs.remove(&path)?;
     Ok(file)
@@ -260,7 +263,8 @@ fn create(broker: &Broker, bytes: u64) -> io::Result<Arc<dyn File>> {
 
 /// Checks a cached chunk again (S9). This also brings it back into the page cache, so that no data core waits for the disk.
 fn verify(file: &dyn File, chunk: &Span) -> Result<()> {
-    let (mut buffer, mut hasher) = (vec![0; 256 << 10], crc32fast::Hasher::new());
+    let mut buffer = vec![0; 256 << 10];
+    let mut hasher = crc32fast::Hasher::new();
     for position in (0..chunk.object.size).step_by(buffer.len()) {
         buffer.truncate(usize::try_from(chunk.object.size - position).unwrap_or(usize::MAX));
         read_exact_at(file, &mut buffer, position).map_err(local_error)?;

@@ -67,7 +67,8 @@ impl Agent {
     /// Proves that the live brokers share this broker's store, by asking them to find a new object.
     /// Does nothing if the latest proof covers all of them.
     pub(super) async fn prove_shared(&self, connection: &Connection) -> Result<()> {
-        let (_guard, image) = (self.identity.proving.lock().await, self.image());
+        let _guard = self.identity.proving.lock().await;
+        let image = self.image();
         // An older release cannot answer.
         let others = || {
             image.brokers().iter().filter(|it| {

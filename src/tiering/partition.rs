@@ -189,8 +189,10 @@ impl Leader for Partition {
             .is_tiered()
             .then_some(())
             .ok_or(Error::Outdated)?;
-        let (led, ReplicaKey { topic, partition }) = (self.open().await?, self.key());
-        let (image, local_start) = (self.agent.image(), led.log.log_start());
+        let led = self.open().await?;
+        let ReplicaKey { topic, partition } = self.key();
+        let image = self.agent.image();
+        let local_start = led.log.log_start();
         let recorded = image.remote().log(topic, partition).copied();
         let mut survey = Survey {
             now: clock::wall(),
@@ -211,7 +213,8 @@ impl Leader for Partition {
             trusts_store: self.agent.trusts_store(),
         };
         if let Some(state) = image.mirrors().topic(topic) {
-            let (end, last_epoch) = (led.log.log_end().get(), led.log.last_epoch());
+            let end = led.log.log_end().get();
+            let last_epoch = led.log.last_epoch();
             let awaits_cut = mirrored::is_reversed(state, partition, end, last_epoch);
             survey.tiering =
                 mirrored::restricted(survey.tiering, state, awaits_cut).ok_or(Error::Outdated)?;
@@ -270,7 +273,8 @@ impl Leader for Partition {
     }
 
     fn has_taken_back(&self, log: &RemoteLog) -> bool {
-        let (image, ReplicaKey { topic, partition }) = (self.agent.image(), self.key());
+        let image = self.agent.image();
+        let ReplicaKey { topic, partition } = self.key();
         let last_epoch = LeaderEpoch::from_wire(log.last_epoch);
         let state = image.mirrors().topic(topic);
         state.is_some_and(|it| mirrored::is_reversed(it, partition, log.end, last_epoch))

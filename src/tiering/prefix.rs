@@ -105,7 +105,8 @@ pub(super) async fn find(agent: &Agent) -> Result<()> {
 /// Makes `id` the cluster's prefix, if it is not already. Also enables tiering for the adopted
 /// topics that have tiered records under that prefix.
 pub(super) async fn attach(agent: &Agent, id: &str) -> Result<()> {
-    let (cloud, mut generation) = (agent.open_root()?.below(id), 0);
+    let cloud = agent.open_root()?.below(id);
+    let mut generation = 0;
     if !agent.connection().is_ok_and(|it| it.id == id) {
         if resemblance(agent, &cloud).await? == Resemblance::Nothing {
             return Err(local_error(format!(
@@ -142,11 +143,9 @@ pub(super) async fn attach(agent: &Agent, id: &str) -> Result<()> {
 /// Returns a warning if other clusters have backups below the same URL. That happens after the loss
 /// of all disks, when the nodes form a new cluster.
 pub(super) async fn earlier_backups(agent: &Agent) -> Result<Option<String>> {
-    let (top, own, mut found) = (
-        agent.open_root()?,
-        agent.connection()?.id.clone(),
-        Vec::new(),
-    );
+    let top = agent.open_root()?;
+    let own = agent.connection()?.id.clone();
+    let mut found = Vec::new();
     for id in prefixes(&top).await?.filter(|it| *it != own) {
         let bucket = Bucket::new(Rc::new(top.below(&id)), None, Limits::default());
         if !bucket

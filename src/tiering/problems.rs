@@ -77,7 +77,8 @@ impl Problems {
     }
 
     pub(super) fn shown(&self) -> Vec<String> {
-        let (mut all, now) = (self.0.borrow_mut(), clock::mono());
+        let mut all = self.0.borrow_mut();
+        let now = clock::mono();
         all.retain(|subject, (_, at)| {
             !matches!(subject, Subject::Read(_)) || now.since(*at) < READS_REMEMBERED_FOR
         });

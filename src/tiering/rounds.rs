@@ -85,7 +85,8 @@ impl Lanes {
 
 impl Lane {
     fn note(&self, survey: &Survey) {
-        let (before, mut start) = (self.waiting.take(), survey.log.end);
+        let before = self.waiting.take();
+        let mut start = survey.log.end;
         let unheld = Survey {
             stable_end: survey.high_watermark,
             ..survey.clone()
@@ -139,8 +140,10 @@ pub(super) async fn run(agent: Rc<Agent>) {
 }
 
 async fn visit(agent: &Rc<Agent>, partition: Partition) {
-    let (key, agent) = (partition.key(), agent.clone());
-    let (lane, survey) = (agent.lanes.of(key), tier::trim(&partition).await);
+    let key = partition.key();
+    let agent = agent.clone();
+    let lane = agent.lanes.of(key);
+    let survey = tier::trim(&partition).await;
     agent.problems.note(
         Subject::Retention(key),
         || format!("retention cannot be applied to {}: ", agent.name_of(key)),
@@ -215,14 +218,12 @@ pub(super) async fn flush(agent: &Agent, partition: &Partition) -> Result<()> {
         step(agent, partition, 0).await?;
         unreadable::recheck(agent, partition.key()).await;
     }
-    let (log, bytes) = (
-        agent
-            .broker
-            .remote
-            .log(partition.key())
-            .unwrap_or(survey.log),
-        survey.pending.iter().map(|it| it.bytes).sum(),
-    );
+    let log = agent
+        .broker
+        .remote
+        .log(partition.key())
+        .unwrap_or(survey.log);
+    let bytes = survey.pending.iter().map(|it| it.bytes).sum();
     if survey.may_have_forgotten
         || (log.end < survey.stable_end
             && is_worth_tiering(

@@ -403,7 +403,8 @@ async fn carry_out(agent: &Agent, work: Work) -> Job {
 }
 
 async fn back_up(agent: &Agent, work: Work) -> Job {
-    let (scheduler, config) = (&agent.scheduler, &agent.broker.config.remote.backup);
+    let scheduler = &agent.scheduler;
+    let config = &agent.broker.config.remote.backup;
     sweeps::check(agent).await;
     let _guard = scheduler.work_lock.lock().await;
     let anew = Anew {
@@ -492,7 +493,8 @@ async fn run_action(agent: &Agent, action: Action) -> Result<Receipt> {
 }
 
 async fn pin(agent: &Agent, id: i64, is_pinned: bool) -> Result<Receipt> {
-    let (_guard, connection) = (agent.scheduler.work_lock.lock().await, agent.connection()?);
+    let _guard = agent.scheduler.work_lock.lock().await;
+    let connection = agent.connection()?;
     agent.confirm_without_upload(&connection).await?;
     let entries = catalog::entries(&connection.bucket, &agent.image()).await?;
     let Some(entry) = entries.iter().find(|it| it.id == id) else {

@@ -38,11 +38,11 @@ pub(super) fn millis(time: Duration) -> u64 {
 
 /// The status according to the metadata and this broker's own state.
 pub(super) fn of_broker(agent: &Agent) -> RemoteStatus {
-    let (image, config, traffic) = (agent.image(), &agent.broker.config.remote, &agent.traffic);
-    let (remote, store) = (
-        image.remote(),
-        image.remote().store().cloned().unwrap_or_default(),
-    );
+    let image = agent.image();
+    let config = &agent.broker.config.remote;
+    let traffic = &agent.traffic;
+    let remote = image.remote();
+    let store = image.remote().store().cloned().unwrap_or_default();
     let mut own = BrokerStatus {
         broker: agent.broker.id.get(),
         cache_bytes: agent.broker.remote.cache().bytes(),
@@ -112,11 +112,14 @@ pub(super) fn of_broker(agent: &Agent) -> RemoteStatus {
 
 /// The status from the broker in charge, combined with the activity of all other brokers.
 pub(super) async fn of_cluster(agent: &Agent) -> RemoteStatus {
-    let (mut status, ids) = (of_broker(agent), agent.live_brokers());
+    let mut status = of_broker(agent);
+    let ids = agent.live_brokers();
     if !agent.image().supports(Feature::Remote) {
         return status;
     }
-    let (mut brokers, mut jobs, mut silent_brokers) = (Vec::new(), Vec::new(), Vec::new());
+    let mut brokers = Vec::new();
+    let mut jobs = Vec::new();
+    let mut silent_brokers = Vec::new();
     // A topic counts as restoring while any broker says so, because it accepts writes only once its
     // leaders know that the restore is complete.
     let mut restoring = BTreeSet::from_iter(status.restoring.clone());

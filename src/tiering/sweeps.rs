@@ -66,7 +66,8 @@ pub(super) async fn check(agent: &Agent) -> bool {
 
 /// Recomputes the findings with a dry run, which deletes nothing.
 pub(super) async fn recompute_findings(agent: &Agent) -> Result<Swept> {
-    let (_guard, connection) = (agent.scheduler.work_lock.lock().await, agent.connection()?);
+    let _guard = agent.scheduler.work_lock.lock().await;
+    let connection = agent.connection()?;
     agent.confirm_without_upload(&connection).await?;
     Box::pin(pass(agent, &connection, Kind::DryRun, BTreeSet::new())).await
 }
@@ -78,8 +79,10 @@ fn store_of(agent: &Agent) -> RemoteStore {
 /// Runs a sweep. If the brokers disagree on the retention or the time, a periodic sweep fails with
 /// [`Error::Outdated`], because the cause is reported as a separate problem.
 pub(super) async fn run(agent: &Agent, kind: Kind) -> Result<SweepReport> {
-    let (_guard, connection) = (agent.scheduler.work_lock.lock().await, agent.connection()?);
-    let (cloud, bucket) = (&connection.cloud, &connection.bucket);
+    let _guard = agent.scheduler.work_lock.lock().await;
+    let connection = agent.connection()?;
+    let cloud = &connection.cloud;
+    let bucket = &connection.bucket;
     agent.confirm_without_upload(&connection).await?;
     let agreed = agreed(agent).await;
     let mut delays =
@@ -228,11 +231,11 @@ async fn pass(
 /// This broker's view of the expiry of backups. Time that the clock has skipped in a jump does not
 /// count towards a backup's age.
 pub(super) fn retention(agent: &Agent) -> Retention {
-    let (broker, image, now) = (&agent.broker, agent.image(), clock::expiry());
-    let (own, longest) = (
-        &broker.config.remote.backup,
-        agreement::duration(&broker.config_layers(&image, None), &image, RETENTION),
-    );
+    let broker = &agent.broker;
+    let image = agent.image();
+    let now = clock::expiry();
+    let own = &broker.config.remote.backup;
+    let longest = agreement::duration(&broker.config_layers(&image, None), &image, RETENTION);
     Retention {
         now_ms: clock::agree(now, clock::wall()).then(|| now.as_millis()),
         setting_ms: own.retention.map(status::millis),
@@ -251,7 +254,8 @@ async fn agreed(agent: &Agent) -> Result<Retention, String> {
     {
         return Err(format!("the brokers differ in {}", difference.name));
     }
-    let (ids, mut all) = (agent.live_brokers(), Vec::new());
+    let ids = agent.live_brokers();
+    let mut all = Vec::new();
     for (id, answer) in ids
         .iter()
         .zip(agent.send_step(&ids, &Step::Retention).await)

@@ -166,7 +166,8 @@ pub(super) async fn load(agent: Rc<Agent>) -> impl Future<Output = ()> {
             }
         };
         let watch = async {
-            let (mut checked, mut cleared_at) = (BTreeSet::new(), clock::mono());
+            let mut checked = BTreeSet::new();
+            let mut cleared_at = clock::mono();
             loop {
                 for key in current().values().filter_map(Finding::key) {
                     // A new lineage triggers a recheck, because a leader starts one when it

@@ -110,7 +110,8 @@ impl Inspector for Run<'_> {
         self.agent
             .losses
             .note(&name, matches!(result, Err(Error::Damaged(_))));
-        let (mut report, mut lost) = (self.report.borrow_mut(), self.lost.borrow_mut());
+        let mut report = self.report.borrow_mut();
+        let mut lost = self.lost.borrow_mut();
         match result {
             Ok(bytes) => {
                 (report.objects, report.bytes) = (report.objects + 1, report.bytes + bytes);
@@ -180,10 +181,12 @@ pub(super) async fn run_ordered(agent: &Agent, only: Option<i64>) -> Result<Veri
 
 /// Runs the slow pass while this broker is in charge.
 pub(super) async fn run(agent: Rc<Agent>) {
-    let (config, ended_ms) = (&agent.broker.config.remote, &agent.verifier.ended_ms);
+    let config = &agent.broker.config.remote;
+    let ended_ms = &agent.verifier.ended_ms;
     let mut file = FindingsFile::<Pass>::load(&agent.broker, FILE).await;
     let pass = file.saved.get(KEY).cloned().unwrap_or_default();
-    let (mut after, mut goes_on) = (pass.after.as_deref().and_then(Name::parse), false);
+    let mut after = pass.after.as_deref().and_then(Name::parse);
+    let mut goes_on = false;
     ended_ms.set(pass.ended_ms);
     loop {
         if !std::mem::take(&mut goes_on) {
@@ -197,7 +200,8 @@ pub(super) async fn run(agent: Rc<Agent>) {
             && agent.is_in_charge()
             && agent.image().remote().is_in_use()
         {
-            let (throttle, until) = (Throttle::default(), clock::uptime() + STRETCH);
+            let throttle = Throttle::default();
+            let until = clock::uptime() + STRETCH;
             throttle.set(Some(config.backup.verify_rate));
             let run = Run::new(&agent, Some((throttle, until)));
             run.last.set(after);

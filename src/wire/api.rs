@@ -235,7 +235,8 @@ mod tests {
         let table: Vec<_> = ApiKey::ALL
             .iter()
             .map(|api| {
-                let (served, advertised) = (api.served(), api.advertised());
+                let served = api.served();
+                let advertised = api.advertised();
                 [
                     api.code().to_string(),
                     api.to_string(),

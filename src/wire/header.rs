@@ -42,7 +42,8 @@ impl<'a> RequestHeader<'a> {
     /// # Errors
     /// An unknown API, a version that nobody was offered, or bytes that are no header.
     pub fn decode(reader: &mut Reader<'a>) -> Result<Self, HeaderError> {
-        let (key, version) = (reader.i16()?, reader.i16()?);
+        let key = reader.i16()?;
+        let version = reader.i16()?;
         let unknown = HeaderError::UnknownApi { key, version };
         let api = ApiKey::from_code(key).ok_or(unknown)?;
         // Clients learn our versions by asking in theirs: answered in version 0, never refused.
@@ -147,14 +148,16 @@ mod tests {
         );
 
         let metadata = [0, 3, 0, 99, 0, 0, 0, 1, 0xff, 0xff, 0];
-        let (api, version) = (ApiKey::Metadata, 99);
+        let api = ApiKey::Metadata;
+        let version = 99;
         assert_eq!(
             header(&metadata),
             Err(HeaderError::UnsupportedVersion { api, version })
         );
 
         let unknown = [0x7f, 0xff, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
-        let (key, version) = (i16::MAX, 0);
+        let key = i16::MAX;
+        let version = 0;
         assert_eq!(
             header(&unknown),
             Err(HeaderError::UnknownApi { key, version })

@@ -65,7 +65,8 @@ impl<'a> PrivateRequest<'a> {
     /// Another API or version, or bytes that are no header: the connection can't go on.
     pub fn decode(frame: &'a [u8]) -> Result<Self, HeaderError> {
         let mut reader = Reader::new(frame);
-        let (key, version) = (reader.i16()?, reader.i16()?);
+        let key = reader.i16()?;
+        let version = reader.i16()?;
         let unknown = HeaderError::UnknownApi { key, version };
         let api = PrivateApi::from_code(key).filter(|_| version == VERSION);
         let api = api.ok_or(unknown)?;

@@ -326,7 +326,8 @@ impl<'a> Reader<'a> {
         let size = usize::try_from(size).unwrap_or(usize::MAX);
         let start = self.position;
         self.take(size)?;
-        let (after, outer_end) = (self.position, self.end);
+        let after = self.position;
+        let outer_end = self.end;
         (self.position, self.end) = (start, after);
         let is_known = known(self, tag)?;
         if is_known && self.position != after {
@@ -397,7 +398,8 @@ impl<'a> Reader<'a> {
     fn fixed<const N: usize>(&mut self) -> Result<[u8; N]> {
         let rest = self.data.get(self.position..self.end).unwrap_or_default();
         let Some((value, _)) = rest.split_first_chunk() else {
-            let (at, remaining) = (self.position, self.remaining());
+            let at = self.position;
+            let remaining = self.remaining();
             return Err(DecodeError::Truncated {
                 at,
                 needed: N,

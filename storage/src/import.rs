@@ -135,7 +135,8 @@ impl ReplayedState {
 
     /// If the batches read so far end below `offset`, records the missing offsets as a gap and expects the next batch at `offset`.
     fn record_offset_gap_up_to(&mut self, offset: Offset) {
-        let (end, epoch) = (self.order.next_offset(), self.order.last_epoch());
+        let end = self.order.next_offset();
+        let epoch = self.order.last_epoch();
         if end < offset {
             self.gaps.push((end..offset, epoch));
             self.order = LogOrder::new(offset, epoch);
@@ -144,7 +145,8 @@ impl ReplayedState {
 
     /// Applies the next batch to the rebuilt state. Returns false, and changes nothing, if the batch is invalid or out of order.
     fn apply_batch(&mut self, batch: &BatchView<'_>) -> bool {
-        let (header, mut order) = (batch.header(), self.order);
+        let header = batch.header();
+        let mut order = self.order;
         if order.check(batch).is_err() {
             return false;
         }

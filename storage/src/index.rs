@@ -87,7 +87,8 @@ fn relative_offset(base: Offset, offset: Offset) -> Result<u32, IndexError> {
 /// Like `slice::partition_point`, but searches the numbers `0..len`. Returns the first number for which `is_before` is false, or `len` if
 /// there is none. `is_before` must also be false for all higher numbers.
 pub(crate) fn partition_point(len: usize, is_before: impl Fn(usize) -> bool) -> usize {
-    let (mut low, mut high) = (0, len);
+    let mut low = 0;
+    let mut high = len;
     while low < high {
         let middle = low + (high - low) / 2;
         if is_before(middle) {

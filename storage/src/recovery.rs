@@ -296,7 +296,8 @@ pub(crate) fn read_topic_id(fs: &dyn Fs, dir: &Path) -> Result<Option<LogId>, Op
 /// Checks that `partition.metadata` holds this log's topic id. If the file is missing or damaged, rewrites it with the topic id from the
 /// journal. Also recreates the log's directory if necessary.
 fn verify_or_restore_partition_metadata(context: &LogContext) -> Result<(), OpenError> {
-    let (home, expected) = (&context.home, context.key.log);
+    let home = &context.home;
+    let expected = context.key.log;
     let problem = match read_topic_id(&*home.fs, &home.dir) {
         Ok(Some(found)) if found == expected => return Ok(()),
         Ok(Some(found)) if !ids_differ_in_one_character(found, expected) => {
@@ -325,7 +326,8 @@ fn verify_or_restore_partition_metadata(context: &LogContext) -> Result<(), Open
 /// Whether the two topic ids differ in exactly one character. Such a difference indicates damage, because the random ids of two
 /// different topics differ in nearly every character.
 pub(crate) fn ids_differ_in_one_character(found: LogId, expected: LogId) -> bool {
-    let (found, expected) = (found.to_string(), expected.to_string());
+    let found = found.to_string();
+    let expected = expected.to_string();
     found
         .chars()
         .zip(expected.chars())

@@ -197,7 +197,8 @@ pub fn validate(
     let mut batch = BatchMut::parse(bytes).map_err(|_| ValidateError::Corrupt)?;
     batch.set_timestamps(kind, max);
     let header = *batch.header();
-    let (size, size_max) = (header.size(), policy.segment_size_max);
+    let size = header.size();
+    let size_max = policy.segment_size_max;
     if size > size_max {
         return Err(ValidateError::LargerThanSegment { size, size_max });
     }
@@ -268,7 +269,8 @@ fn check_base_offset_and_size(header: &BatchHeader, policy: &Policy) -> Result<(
 }
 
 fn check_crc(batch: &BatchView<'_>) -> Result<(), ValidateError> {
-    let (claimed, computed) = (batch.header().crc(), batch.computed_crc());
+    let claimed = batch.header().crc();
+    let computed = batch.computed_crc();
     if claimed == computed {
         Ok(())
     } else {
@@ -287,7 +289,8 @@ const fn check_size(size: usize, policy: &Policy) -> Result<(), ValidateError> {
 
 /// Checks the header's record count, attributes and producer fields. Returns the batch's codec.
 fn check_header(header: &BatchHeader, arrival: Arrival) -> Result<Compression, ValidateError> {
-    let (count, last_offset_delta) = (header.record_count(), header.last_offset_delta());
+    let count = header.record_count();
+    let last_offset_delta = header.last_offset_delta();
     if last_offset_delta < 0 || i64::from(count) != i64::from(last_offset_delta) + 1 {
         return Err(ValidateError::OffsetRange {
             count,
@@ -350,7 +353,8 @@ fn check_header_timestamps(
     policy: &Policy,
     now: WallMillis,
 ) -> Result<WallMillis, ValidateError> {
-    let (base, max) = (header.base_timestamp(), header.max_timestamp());
+    let base = header.base_timestamp();
+    let max = header.max_timestamp();
     let is_refused = |time| !records::is_timestamp_accepted(time, policy, now);
     if is_refused(base) || is_refused(max) {
         return Err(ValidateError::InvalidTimestamps {

@@ -542,7 +542,8 @@ impl LogView {
     /// As [`LogView::read`].
     pub fn locate(&self, offset: Offset, limits: ReadLimits) -> Result<FileRange, ReadError> {
         if offset < self.log_start || offset > self.log_end {
-            let (log_start, log_end) = (self.log_start, self.log_end);
+            let log_start = self.log_start;
+            let log_end = self.log_end;
             return Err(ReadError::OutOfRange {
                 offset,
                 log_start,
@@ -838,7 +839,8 @@ impl LogView {
 }
 
 fn interpolate_timestamp(header: &BatchHeader, offset: Offset) -> Option<WallMillis> {
-    let (first, last) = (header.base_timestamp(), header.max_timestamp());
+    let first = header.base_timestamp();
+    let last = header.max_timestamp();
     let is_first_known = header.attributes().timestamp_type() == TimestampType::CreateTime
         && header.delete_horizon().is_none()
         && (WallMillis::ZERO..last).contains(&first);

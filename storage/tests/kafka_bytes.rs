@@ -187,11 +187,10 @@ fn batches_are_written_as_the_java_client_writes_them() {
             .compression(*codec, CompressionLevels::default())
             .build()
             .unwrap();
-        let (java, ours) = (
-            BatchView::parse(&java).unwrap(),
-            BatchView::parse(&ours).unwrap(),
-        );
-        let (java, ours) = (java.records(4096).unwrap(), ours.records(4096).unwrap());
+        let java = BatchView::parse(&java).unwrap();
+        let ours = BatchView::parse(&ours).unwrap();
+        let java = java.records(4096).unwrap();
+        let ours = ours.records(4096).unwrap();
         assert_eq!(ours.body(), java.body(), "{codec:?}");
     }
 }
@@ -240,7 +239,8 @@ fn a_producer_snapshot_matches_kafkas_bytes() {
 
 #[test]
 fn indexes_match_kafkas_bytes() {
-    let (offsets, times) = (unhex(OFFSET_INDEX), unhex(TIME_INDEX));
+    let offsets = unhex(OFFSET_INDEX);
+    let times = unhex(TIME_INDEX);
     let base = Offset::from(1000_u32);
     let index = OffsetIndexBytes::new(base, &offsets);
     let entry = index.get(1).unwrap();

@@ -66,7 +66,8 @@ struct Table {
 impl Table {
     fn read() -> Self {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/combinations.md");
-        let (page, mut listed) = (fs::read_to_string(path).unwrap(), BTreeSet::new());
+        let page = fs::read_to_string(path).unwrap();
+        let mut listed = BTreeSet::new();
         for row in page.lines().filter(|it| it.starts_with('|')).skip(2) {
             let combination = row.split('|').nth(1).unwrap().trim();
             let (one, others) = combination.split_once(" + ").unwrap();
@@ -117,7 +118,8 @@ fn node() -> Lab {
 
 #[test]
 fn exactly_the_listed_combinations_are_refused() {
-    let (mut table, lab) = (Table::read(), node());
+    let mut table = Table::read();
+    let lab = node();
     for (_, topic, setting) in SETTINGS {
         lab.run(&format!("topic create {topic} -c {setting}"), "");
         lab.run(&format!("produce {topic} -K :"), "k:v\n");

@@ -143,7 +143,8 @@ impl Lab {
     pub(crate) fn command(&self, id: i32, peers: &str) -> NodeCommand {
         let library = self.path(machine::LIBRARY);
         let program = if library.exists() {
-            let (library, machine) = (library.display(), self.data(id));
+            let library = library.display();
+            let machine = self.data(id);
             NodeCommand::new("env").arguments([
                 &format!("LD_PRELOAD={library}"),
                 &format!("LAB_MACHINE={}", machine.display()),

@@ -149,7 +149,8 @@ pub(crate) fn damage(lab: &Lab, node: i32, offsets: &[i64]) {
     let mut count = 0;
     for path in segments(lab, node) {
         let mut bytes = fs::read(&path).unwrap();
-        let (mut position, mut places) = (0, Vec::new());
+        let mut position = 0;
+        let mut places = Vec::new();
         for batch in Batches::new(&bytes).map(Result::unwrap) {
             if offsets.contains(&batch.header().base_offset().get()) {
                 places.push(position + RECORD_BYTES / 2);

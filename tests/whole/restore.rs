@@ -201,7 +201,8 @@ fn secrets_need_the_passphrase_and_without_them_the_first_user_is_created_again(
 
 #[test]
 fn another_backup_than_the_newest_is_taken_only_by_its_id() {
-    let (old, new) = (Lab::with(&SETTINGS), Lab::alone());
+    let old = Lab::with(&SETTINGS);
+    let new = Lab::alone();
     restore(&old, &new, 1, "").assert_failed(&["holds no backup"]);
     let [first, second] = [(); 2].map(|()| old.json("backup now")["moment_ms"].to_string());
     let listed = restore(&old, &new, 1, "--list").succeeded();

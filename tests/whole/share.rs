@@ -67,7 +67,8 @@ fn c5_confirmed_acknowledgements_and_the_first_start_offset_survive_a_crash() {
     await_counts(&lab, [1, 0, 0, 0]);
     write(&lab, &["a", "b", "c", "d"]);
     lab.crash_and_restart(1);
-    let (mut one, mut two) = (Member::join(&lab, 1, "one"), Member::join(&lab, 1, "two"));
+    let mut one = Member::join(&lab, 1, "one");
+    let mut two = Member::join(&lab, 1, "two");
     assert_eq!([one.take(1), two.take(3)], ["a1", "b1 c1 d1"]);
     assert_eq!(one.acknowledge(2, &[ACCEPT]), ErrorCode::InvalidRecordState);
     assert_eq!(
@@ -318,13 +319,11 @@ fn a_group_writes_no_dead_letter_to_the_topic_of_the_record() {
 }
 
 fn leader(lab: &Lab) -> i32 {
-    let (request, running) = (
-        MetadataRequest {
-            topics: None,
-            ..Default::default()
-        },
-        lab.running(),
-    );
+    let request = MetadataRequest {
+        topics: None,
+        ..Default::default()
+    };
+    let running = lab.running();
     let ask = || {
         lab.connect(running[0]).call(12, &request, |it| {
             it.topics

@@ -352,7 +352,8 @@ fn a_new_url_must_work_and_is_taken_while_nothing_is_stored() {
 
 #[test]
 fn a_cluster_and_a_copy_of_its_disks_stop_sweeping_once_one_notices_the_other() {
-    let (mut lab, mut copy) = (Lab::with(&SETTINGS), Lab::alone());
+    let mut lab = Lab::with(&SETTINGS);
+    let mut copy = Lab::alone();
     until_status_says(&lab, "/store/");
     lab.stop(1);
     copy_directory(&lab.data(1), &copy.data(1));
@@ -456,7 +457,8 @@ fn a_search_waits_for_the_store_and_is_incomplete_without_it() {
     create(&lab, &[1], &ALL_REMOTE);
     lab.run("produce t", "needle\n");
     until_local_start(&lab, 1, 1);
-    let (path, aside) = (chunks(&lab).remove(0), lab.path("aside"));
+    let path = chunks(&lab).remove(0);
+    let aside = lab.path("aside");
     fs::rename(&path, &aside).unwrap();
     for direction in ["", "-o start"] {
         let done = lab.try_run(&format!("find t --within 1s --json {direction}"), "");

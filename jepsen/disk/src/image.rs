@@ -45,7 +45,8 @@ impl Inode {
 
     /// Returns how many pending writes were lost and torn.
     fn crash(&mut self, rng: &mut Rng) -> (u64, u64) {
-        let (mut lost, mut torn) = (0, 0);
+        let mut lost = 0;
+        let mut torn = 0;
         for op in std::mem::take(&mut self.pending) {
             match rng.below(3) {
                 0 => lost += 1,
@@ -71,7 +72,8 @@ impl Image {
 
     /// Returns how many pending changes were lost and torn.
     pub(super) fn crash(&mut self, rng: &mut Rng) -> (u64, u64) {
-        let (mut lost, mut torn) = (self.names.crash(rng), 0);
+        let mut lost = self.names.crash(rng);
+        let mut torn = 0;
         for inode in self.inodes.values_mut() {
             let (inode_lost, inode_torn) = inode.crash(rng);
             lost += inode_lost;

@@ -187,7 +187,8 @@ impl Names {
 
     /// Gives a directory another name, which no other directory has.
     pub(super) fn move_dir(&mut self, from: &Path, to: &Path) {
-        let (from, to) = (from.to_owned(), to.to_owned());
+        let from = from.to_owned();
+        let to = to.to_owned();
         self.change(NameOp::MoveDir { from, to });
     }
 

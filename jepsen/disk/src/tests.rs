@@ -140,7 +140,8 @@ fn the_power_can_go_in_the_middle_of_things() {
 /// A directory keeps its contents, whether or not its new name survives the power cut.
 #[test]
 fn a_directory_has_one_of_its_names_with_all_that_is_in_it() {
-    let (old, new) = (Path::new("/d/old"), Path::new("/d/new"));
+    let old = Path::new("/d/old");
+    let new = Path::new("/d/new");
     let mut seen = BTreeSet::new();
     for seed in 0..20 {
         let disk = SimDisk::new();
@@ -165,7 +166,8 @@ fn a_directory_has_one_of_its_names_with_all_that_is_in_it() {
 /// A new directory never has the contents of an earlier directory of the same name.
 #[test]
 fn a_directory_made_anew_is_empty_after_a_power_cut() {
-    let (old, new) = (Path::new("/d/old"), Path::new("/d/new"));
+    let old = Path::new("/d/old");
+    let new = Path::new("/d/new");
     for seed in 0..20 {
         let disk = SimDisk::new();
         let fs = disk.mount();
@@ -182,7 +184,8 @@ fn a_directory_made_anew_is_empty_after_a_power_cut() {
 /// A directory that was removed may be back after a power cut, until the one above it is synced.
 #[test]
 fn a_removed_directory_may_be_back() {
-    let (above, gone) = (Path::new("/d"), Path::new("/d/gone"));
+    let above = Path::new("/d");
+    let gone = Path::new("/d/gone");
     let crashed = |is_synced: bool, seed| {
         let disk = SimDisk::new();
         let fs = disk.mount();

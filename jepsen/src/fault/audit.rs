@@ -95,7 +95,8 @@ impl Audit {
     }
 
     fn read_logs(&self) {
-        let (cluster, mut logs) = (self.cluster.borrow(), self.logs.borrow_mut());
+        let cluster = self.cluster.borrow();
+        let mut logs = self.logs.borrow_mut();
         let mut facts = Vec::new();
         let mut log_end = Some(0);
         for (id, [first, _]) in cluster.data_dirs() {
@@ -131,7 +132,8 @@ impl Audit {
             }
             let is_proven = suspect.log_end.is_some_and(|end| end <= metadata.next);
             if is_proven && self.shared.problems.borrow().is_empty() {
-                let ((partition, node), offset) = (replica, suspect.lacked);
+                let (partition, node) = replica;
+                let offset = suspect.lacked;
                 self.shared.problem(format!(
                     "node {node} is eligible to lead partition {partition} and lacks committed offset {offset}"
                 ));

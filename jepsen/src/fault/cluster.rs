@@ -703,7 +703,8 @@ fn arguments(
                 format!("listeners={protocol}://{}", at.own.clients),
             );
         } else {
-            let (clients, mut quorum) = (at.own.clients, at.own.quorum);
+            let clients = at.own.clients;
+            let mut quorum = at.own.quorum;
             if has_relay {
                 quorum = relay::behind(quorum);
             }

@@ -51,7 +51,8 @@ pub(super) fn damage(
     is_busy: fn(&str) -> bool,
     rng: &mut Rng,
 ) -> io::Result<Vec<String>> {
-    let (mut logs, mut own) = (Vec::new(), Vec::new());
+    let mut logs = Vec::new();
+    let mut own = Vec::new();
     for dir in data {
         for path in entries(dir)? {
             if path.join("partition.metadata").exists() {

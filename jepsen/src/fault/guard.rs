@@ -106,7 +106,8 @@ pub fn serve(pipe: impl io::Read) -> io::Result<()> {
 fn parse(line: &str) -> Option<(char, Made)> {
     let mut words = line.split(' ');
     let sign = words.next()?.chars().next()?;
-    let (kind, name) = (words.next()?, words.next()?);
+    let kind = words.next()?;
+    let name = words.next()?;
     let made = match kind {
         "process" => Made::Process(name.parse().ok()?),
         "group" => Made::Group(name.parse().ok()?),
@@ -162,7 +163,8 @@ mod tests {
     #[test]
     fn a_process_is_ended_at_the_end_of_the_pipe_unless_it_is_told_gone() {
         let sleeper = || Command::new("sleep").arg("60").spawn().unwrap();
-        let (mut told, mut gone) = (sleeper(), sleeper());
+        let mut told = sleeper();
+        let mut gone = sleeper();
         let pipe = format!(
             "+ process {}\n+ process {}\nnonsense\n- process {}\n",
             told.id(),

@@ -21,7 +21,8 @@ impl Leaders {
         let wrong = with_leader.filter_map(|told| {
             let wrong = self.contradiction(topic.topic_id, told)?;
             let name = topic.name.as_deref().unwrap_or_default();
-            let (partition, epoch) = (told.partition_index, told.leader_epoch);
+            let partition = told.partition_index;
+            let epoch = told.leader_epoch;
             Some(format!("{name}-{partition}, leader epoch {epoch}: {wrong}"))
         });
         wrong.collect()
@@ -32,7 +33,8 @@ impl Leaders {
             .by_epoch
             .entry((topic, told.partition_index))
             .or_default();
-        let (epoch, leader) = (told.leader_epoch, told.leader_id);
+        let epoch = told.leader_epoch;
+        let leader = told.leader_id;
         let known = *epochs.entry(epoch).or_insert(leader);
         let is_offline = |id: &&i32| told.offline_replicas.contains(id);
         if known != leader {

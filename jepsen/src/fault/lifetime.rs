@@ -162,7 +162,8 @@ impl Lifetime {
             (name, outcome)
         });
 
-        let (mut pairs, mut reduced) = (Pairs::default(), BTreeSet::new());
+        let mut pairs = Pairs::default();
+        let mut reduced = BTreeSet::new();
         for (name, outcome) in &outcomes {
             pairs.merge(&outcome.pairs);
             if let Some(finding) = outcome.finding()
@@ -173,10 +174,8 @@ impl Lifetime {
             }
         }
         let count = |is: fn(&Outcome) -> bool| outcomes.iter().filter(|(_, one)| is(one)).count();
-        let (valid, invalid) = (
-            count(|one| one.result.is_ok()),
-            count(|one| one.finding().is_some()),
-        );
+        let valid = count(|one| one.result.is_ok());
+        let invalid = count(|one| one.finding().is_some());
         let records: usize = outcomes.iter().map(|(_, one)| one.acknowledged).sum();
         let mut report = vec![pairs.to_string()];
         let failed = outcomes.iter().filter(|(_, one)| one.result.is_err());
@@ -310,7 +309,8 @@ fn in_parallel<T, R: Send>(
     items: impl Iterator<Item = T> + Send,
     work: impl Fn(T) -> R + Sync,
 ) -> Vec<R> {
-    let (items, results) = (Mutex::new(items), Mutex::new(Vec::new()));
+    let items = Mutex::new(items);
+    let results = Mutex::new(Vec::new());
     let next = || items.lock().next();
     thread::scope(|scope| {
         for _ in 0..jobs.get() {
@@ -340,7 +340,8 @@ impl Deadline {
 
 /// Repeats an attempt until it succeeds. Once the time is over, it returns the last error.
 fn retry<T>(seconds: u32, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let (deadline, mut wait_ms) = (Deadline::after(seconds), 50);
+    let deadline = Deadline::after(seconds);
+    let mut wait_ms = 50;
     loop {
         match attempt() {
             // A second read could find that wrong bytes have been repaired.

@@ -132,7 +132,8 @@ async fn log_in(connection: &mut Connection, login: &Login) -> anyhow::Result<()
 
 /// Whether the peer is still connected, as far as the kernel knows. No request may be in flight.
 pub(crate) fn is_open(link: &mut Link) -> bool {
-    let (mut byte, mut cx) = ([0], Context::from_waker(Waker::noop()));
+    let mut byte = [0];
+    let mut cx = Context::from_waker(Waker::noop());
     Pin::new(link)
         .poll_read(&mut cx, &mut ReadBuf::new(&mut byte))
         .is_pending()

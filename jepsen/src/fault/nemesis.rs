@@ -278,7 +278,8 @@ impl Nemesis {
         name: &'static str,
         act: impl Fn(&Cluster, i32, i32) -> Result<()>,
     ) -> Result<()> {
-        let (from, to) = (self.nodes(from), self.nodes(to));
+        let from = self.nodes(from);
+        let to = self.nodes(to);
         self.record(name, Datum::Vector(vec![numbers(&from), numbers(&to)]));
         for from in &from {
             for to in to.iter().filter(|to| *to != from) {

@@ -134,8 +134,8 @@ impl Network {
                 let namespaces = Namespaces::create(nodes, guard)?;
                 for &node in nodes {
                     let at = |port| SocketAddr::from((namespaces.address(node), port));
-                    let (clients, quorum) =
-                        (at(namespaces::CLIENTS_PORT), at(namespaces::QUORUM_PORT));
+                    let clients = at(namespaces::CLIENTS_PORT);
+                    let quorum = at(namespaces::QUORUM_PORT);
                     let own = Ports { clients, quorum };
                     addresses.insert(node, Addresses { own, told: own });
                 }
@@ -155,7 +155,8 @@ impl Network {
                         });
                         Ok(address)
                     };
-                    let (clients, quorum) = (door(own.clients, true)?, door(own.quorum, false)?);
+                    let clients = door(own.clients, true)?;
+                    let quorum = door(own.quorum, false)?;
                     let told = Ports { clients, quorum };
                     addresses.insert(node, Addresses { own, told });
                 }
@@ -275,7 +276,8 @@ fn loopback(nodes: &[i32]) -> Result<BTreeMap<i32, Ports>> {
     };
     let mut ports = BTreeMap::new();
     for &node in nodes {
-        let (clients, quorum) = (free()?, free()?);
+        let clients = free()?;
+        let quorum = free()?;
         ports.insert(node, Ports { clients, quorum });
     }
     Ok(ports)

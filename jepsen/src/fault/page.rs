@@ -151,7 +151,8 @@ impl Page<'_> {
         let step = step.clone().find(|step| whole / step <= 15).unwrap_or(3600);
         for second in (0..=whole).step_by(usize::try_from(step).unwrap_or(1)) {
             let x = self.x(Duration::from_secs(second));
-            let (low, text) = (drawing.height, drawing.height + 12.0);
+            let low = drawing.height;
+            let text = drawing.height + 12.0;
             let anchor = if x > WIDTH - LABELS / 2.0 {
                 "end"
             } else {
@@ -181,7 +182,8 @@ impl Page<'_> {
                 escape(label)
             );
             for bar in bars {
-                let (from, to) = (self.x(bar.from), self.x(bar.to.min(self.end)));
+                let from = self.x(bar.from);
+                let to = self.x(bar.to.min(self.end));
                 let width = (to - from).max(0.8);
                 let _ = write!(
                     drawing.marks,

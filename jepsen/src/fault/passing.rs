@@ -291,7 +291,8 @@ impl Passing {
             self.life.replace(life),
         );
         let is_whole = matches!(self.read(true).await, Shown::Done);
-        let (name, life) = (std::mem::replace(&mut self.name, now.0), self.life.take());
+        let name = std::mem::replace(&mut self.name, now.0);
+        let life = self.life.take();
         self.life = now.1;
         if is_whole {
             self.given_up.push_front((Duration::ZERO, name));
@@ -388,7 +389,8 @@ impl Passing {
         };
         let read = self.shared.read_all(&self.name, &place).await.ok();
         let read = read.map(|found| found.into_values().collect::<BTreeSet<_>>());
-        let (name, life) = (&self.name, self.life.as_ref());
+        let name = &self.name;
+        let life = self.life.as_ref();
         let Some((life, found)) = life.zip(read) else {
             return Shown::NotDone;
         };
@@ -400,7 +402,9 @@ impl Passing {
         let mut acknowledged = life.acknowledged.iter();
         let missing = acknowledged.find(|(_, value)| !found.contains(value));
         self.lacks = missing.map(|(offset, value)| {
-            let (id, leader, epoch) = (life.id, place.leader, place.epoch);
+            let id = life.id;
+            let leader = place.leader;
+            let epoch = place.epoch;
             format!(
                 "value {value}, acknowledged at offset {offset}; node {leader} leads {id} in epoch {epoch}"
             )

@@ -75,7 +75,8 @@ pub(super) async fn prepare(
 
 /// Lets the members work until the group has no lag, and then records the dead letters.
 pub(super) async fn finish(members: Vec<Member>, shared: &Shared, within: Duration) {
-    let (is_done, mut working) = (Rc::new(Cell::new(false)), JoinSet::new());
+    let is_done = Rc::new(Cell::new(false));
+    let mut working = JoinSet::new();
     for mut member in members {
         let is_done = Rc::clone(&is_done);
         working.spawn_local(async move {

@@ -108,7 +108,8 @@ fn difference(one: &Replica, other: &Replica) -> Option<String> {
             (None, None) => None,
             (a, b) if a == b => continue,
             (a, b) => {
-                let (a, b) = (show(a), show(b));
+                let a = show(a);
+                let b = show(b);
                 Some(format!(
                     "node {} has {a} where node {} has {b}",
                     one.node, other.node

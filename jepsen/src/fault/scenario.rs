@@ -562,7 +562,8 @@ fn bridge(draft: &mut Draft<'_>) {
     // are cut off from each other.
     for one in 1..draft.shape.nodes {
         for other in (one + 1..draft.shape.nodes).step_by(2) {
-            let (one, other) = (Who::At(one), Who::At(other));
+            let one = Who::At(one);
+            let other = Who::At(other);
             draft.step(Step::Cut(one, other, Traffic::Everything));
             draft.step(Step::Cut(other, one, Traffic::Everything));
         }
@@ -649,7 +650,8 @@ fn last_replica_standing(draft: &mut Draft<'_>) {
 
 fn last_out_first_in(draft: &mut Draft<'_>) {
     let key = draft.key();
-    let (last, other) = (B, Who::At(2));
+    let last = B;
+    let other = Who::At(2);
     // The marker of an earlier clean stop must not make a later crash look clean.
     draft.step(Step::Stop(Who::All)).step(Step::Start(Who::All));
     draft.step(Step::AwaitWhole);

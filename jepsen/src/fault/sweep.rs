@@ -144,7 +144,8 @@ impl Sweep {
             "result",
             "problems that name the node",
         );
-        let (next, passed) = (AtomicUsize::new(0), AtomicUsize::new(0));
+        let next = AtomicUsize::new(0);
+        let passed = AtomicUsize::new(0);
         thread::scope(|scope| {
             for _ in 0..self.jobs.get().min(cells.len()) {
                 scope.spawn(|| {
@@ -157,7 +158,9 @@ impl Sweep {
                 });
             }
         });
-        let (passed, count, out) = (passed.into_inner(), cells.len(), self.out.display());
+        let passed = passed.into_inner();
+        let count = cells.len();
+        let out = self.out.display();
         writeln!(
             io::stdout(),
             "{passed} of {count} cells passed; their logs are in {out}"

@@ -154,7 +154,8 @@ pub(super) async fn finish_transactions(
     within: Duration,
 ) {
     let run: Rc<dyn Run> = Rc::<Shared>::clone(shared);
-    let (mut mixing, mut copying) = (Vec::new(), Vec::new());
+    let mut mixing = Vec::new();
+    let mut copying = Vec::new();
     for client in clients {
         match client {
             Client::Log(_) | Client::Member(_) => {}

@@ -202,7 +202,8 @@ impl Board {
                 wrong.push(format!("is member {number}"));
             }
         }
-        let (group, place) = (seat.group, seat.place);
+        let group = seat.group;
+        let place = seat.place;
         for wrong in wrong {
             self.problem(format!(
                 "group {group}: member {place} of generation {generation} {wrong}"

@@ -122,7 +122,8 @@ async fn offsets(
         for (partition, progress) in board.offsets(*group) {
             let told = told.get(&(name(*group), partition)).copied();
             let told = told.unwrap_or(-1);
-            let (least, most) = (progress.acknowledged.unwrap_or(-1), progress.sent);
+            let least = progress.acknowledged.unwrap_or(-1);
+            let most = progress.sent;
             if told < least || told > most {
                 wrong.push(format!(
                     "{}, partition {partition}: {told} is committed, {least} was acknowledged, {most} sent",
@@ -197,7 +198,8 @@ fn unlike<M: PartialEq + std::fmt::Debug>(
     known: impl Fn(usize) -> M,
 ) -> Vec<String> {
     let wrong = groups.iter().filter_map(|group| {
-        let (name, known) = (name(*group), known(*group));
+        let name = name(*group);
+        let known = known(*group);
         let Some((state, members)) = told.get(&name) else {
             return Some(format!("{name} is not described"));
         };

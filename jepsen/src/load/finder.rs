@@ -35,7 +35,8 @@ pub(super) type Lookup = (String, oneshot::Sender<Home>);
 /// Answers lookups until all senders are dropped.
 pub(super) async fn serve(bootstrap: Vec<SocketAddr>, mut lookups: mpsc::Receiver<Lookup>) {
     let mut waiting: BTreeMap<String, Vec<oneshot::Sender<Home>>> = BTreeMap::new();
-    let (mut turn, mut link) = (0, None);
+    let mut turn = 0;
+    let mut link = None;
     loop {
         if waiting.is_empty() {
             let Some((group, to)) = lookups.recv().await else {

@@ -33,7 +33,10 @@ fn lines(events: &[&str]) -> History {
     for (index, event) in events.iter().enumerate() {
         let mut words = event.splitn(4, ' ');
         let mut word = || words.next().unwrap();
-        let (process, kind, function, value) = (word(), word(), word(), word());
+        let process = word();
+        let kind = word();
+        let function = word();
+        let value = word();
         writeln!(
             text,
             "{{:index {index} :time {index} :process {process} :type :{kind} :f :{function} \

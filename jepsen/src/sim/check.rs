@@ -470,7 +470,8 @@ impl Oracle {
             // The last committed records may already be deleted, so the batches alone may not reach
             // the high watermark.
             history.end = history.end.max(now.high_watermark);
-            let (epoch, end) = (now.epoch, history.end);
+            let epoch = now.epoch;
+            let end = history.end;
             self.check_in_sync(scene, node, key, epoch, end)?;
         }
         Ok(())

@@ -49,7 +49,8 @@ impl Injury {
 
 impl World<'_> {
     pub(super) fn damage(&mut self, node: usize, damage: Damage) {
-        let (image, mut rng) = (self.quorum.image(), Rng::new(damage.seed));
+        let image = self.quorum.image();
+        let mut rng = Rng::new(damage.seed);
         let Some(machine) = self.nodes.get(node) else {
             return;
         };

@@ -32,7 +32,8 @@ impl World<'_> {
         if self.quorum.term != term || self.quorum.leader != Some(node) {
             return Ok(());
         }
-        let (now, all) = (self.mono(), self.quorum.len());
+        let now = self.mono();
+        let all = self.quorum.len();
         let session = self.settings.session_timeout;
         let Some(machine) = self.nodes.get_mut(node) else {
             return Ok(());
@@ -121,7 +122,8 @@ impl World<'_> {
 
     /// Decides the commands that wait at this node, if it is the active controller.
     pub(super) fn decide(&mut self, node: usize) {
-        let (now, number) = (self.mono(), self.number());
+        let now = self.mono();
+        let number = self.number();
         let seed = (u128::from(self.rng.next_u64()) << 64) | u128::from(self.rng.next_u64());
         let settings = self.settings.clone();
         let committed = self.quorum.len();
@@ -191,7 +193,8 @@ impl World<'_> {
             self.schedule(self.now + 15, None, Event::Commit(number));
             return Ok(());
         }
-        let (by, boot) = (pending.by, pending.boot);
+        let by = pending.by;
+        let boot = pending.boot;
         let applied = self.commit(pending)?;
         // The leader applies its own entry before it answers.
         let all = self.quorum.len();

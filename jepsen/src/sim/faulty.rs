@@ -60,14 +60,14 @@ impl Plan {
         if rng.chance(50) {
             return self;
         }
-        let (node, end) = (
-            rng.index(self.shape.nodes),
-            self.events.last().map_or(0, |last| last.at) + 1,
-        );
+        let node = rng.index(self.shape.nodes);
+        let end = self.events.last().map_or(0, |last| last.at) + 1;
         self.shape.misconfigured = rng.chance(30).then_some(node);
         let mut add = |at, act| self.events.push(Planned { at, act });
         for _ in 0..=rng.below(4) {
-            let (at, lasts, is_incoming) = (rng.below(end), 50 + rng.below(900), rng.chance(50));
+            let at = rng.below(end);
+            let lasts = 50 + rng.below(900);
+            let is_incoming = rng.chance(50);
             let fault = match rng.below(5) {
                 0 => Fault::Close {
                     port: Port::Quorum,
@@ -110,7 +110,8 @@ impl Plan {
 
 impl World<'_> {
     pub(super) fn fault(&mut self, node: usize, fault: Fault) {
-        let (id, image) = (broker(node), self.quorum.image());
+        let id = broker(node);
+        let image = self.quorum.image();
         let epoch = image
             .brokers()
             .find(id)

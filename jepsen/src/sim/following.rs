@@ -175,7 +175,8 @@ impl Link {
         if fetched.is_ahead {
             counts.add("answer sent ahead of an acknowledgement");
         }
-        let (id, expected) = (fetched.data.stream.id, self.partitions.asked(key));
+        let id = fetched.data.stream.id;
+        let expected = self.partitions.asked(key);
         if id != 0 && expected.is_none_or(|it| it.stream_id != id) {
             counts.add("answer of an ended stream");
         }
@@ -280,7 +281,9 @@ impl World<'_> {
             fetch_count: 1 + u32::try_from(self.rng.below(shape.fetch_count_max)).unwrap_or(0),
             bytes: if self.rng.chance(20) { 100 } else { 1 << 20 },
         };
-        let (now, me, number) = (self.mono(), broker(node), self.number());
+        let now = self.mono();
+        let me = broker(node);
+        let number = self.number();
         let rate = self.plan.shape.throttle.filter(|_| !self.is_healed);
         let Some(machine) = self.nodes.get_mut(node) else {
             return Ok(());
@@ -292,7 +295,8 @@ impl World<'_> {
             return Ok(());
         };
         process.throttle.set(rate);
-        let (throttle, image) = (&process.throttle, &*process.publisher.image());
+        let throttle = &process.throttle;
+        let image = &*process.publisher.image();
         let limit = Limit {
             throttle,
             image,

@@ -67,7 +67,8 @@ impl Streams {
             return;
         };
         if let Some(last) = Batches::new(&records).map_while(Result::ok).last() {
-            let (offset, last_epoch) = (last.header().next_offset(), last.header().leader_epoch());
+            let offset = last.header().next_offset();
+            let last_epoch = last.header().leader_epoch();
             self.sent.insert(
                 id,
                 Some(Position {
@@ -122,7 +123,8 @@ impl Served {
         let Some(mut session) = self.visit.open() else {
             return;
         };
-        let (image, follower) = (process.publisher.image(), self.request.follower);
+        let image = process.publisher.image();
+        let follower = self.request.follower;
         let viewpoint = Viewpoint {
             rules: image.brokers_and_acls_version(),
             follower: Some(follower),
@@ -143,7 +145,8 @@ impl Served {
 
     fn read(&self, bytes_max: u64) -> Vec<PartitionRead> {
         let is_hurry = self.request.ask.purpose == Purpose::Hurry;
-        let (mut bytes, bytes_max) = (0, if is_hurry { 0 } else { bytes_max });
+        let mut bytes = 0;
+        let bytes_max = if is_hurry { 0 } else { bytes_max };
         let read = |(_, target): &(Place, Target)| {
             let read = target.read(bytes, bytes_max);
             bytes += bytes_of(&read);
@@ -341,14 +344,16 @@ impl World<'_> {
         served: &Served,
         reads: &[PartitionRead],
     ) -> Result<(), Violation> {
-        let (now, mut ids) = (self.mono(), self.rng.fork());
+        let now = self.mono();
+        let mut ids = self.rng.fork();
         let Some(process) = self.process(node) else {
             return Ok(());
         };
         let mut session_id = served.request.ask.session_id;
         if !served.is_incremental {
             let candidate = || u32::try_from(ids.next_u64() >> 32).unwrap_or_default();
-            let (sessions, ask) = (&mut process.leading.sessions, served.request.session_ask());
+            let sessions = &mut process.leading.sessions;
+            let ask = served.request.session_ask();
             session_id = sessions.create(now, &ask, &served.visit, candidate);
         }
         let bytes = reads.iter().map(bytes_of).sum();

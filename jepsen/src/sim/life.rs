@@ -19,7 +19,8 @@ impl World<'_> {
     pub(super) fn tick(&mut self, node: usize) {
         self.schedule_on(node, TICK, Event::Tick);
         self.live(node, lifecycle::Event::Tick);
-        let (now, chance) = (self.mono(), self.rng.below(6));
+        let now = self.mono();
+        let chance = self.rng.below(6);
         let settings = self.settings.clone();
         let balances = self.plan.shape.probes;
         if let Some(process) = self.process(node) {

@@ -27,7 +27,8 @@ impl World<'_> {
         // later.
         let back = usize::try_from(self.rng.below(4)).unwrap_or(0);
         let machine = self.quorum.restored(has.saturating_sub(back))?;
-        let (clock, config) = (self.clock.clone(), self.config_of(node).clone());
+        let clock = self.clock.clone();
+        let config = self.config_of(node).clone();
         let mut rng = self.rng.fork();
         let Some(machine_here) = self.nodes.get_mut(node) else {
             return Ok(());

@@ -156,7 +156,8 @@ impl World<'_> {
             return;
         };
         let Some(state) = image.mirrors().topic(topic) else {
-            let (mut shared_ends, partitions) = (Vec::new(), self.plan.shape.partitions);
+            let mut shared_ends = Vec::new();
+            let partitions = self.plan.shape.partitions;
             for partition in 0..partitions {
                 let lag = self.rng.index(6);
                 shared_ends.extend(
@@ -260,7 +261,8 @@ impl World<'_> {
         )
         .ok()?
         .pop()?;
-        let (nonce, end) = (self.number(), offset(last.last + 1).get());
+        let nonce = self.number();
+        let end = offset(last.last + 1).get();
         self.oracle.outside.uploads.insert(nonce, last);
         let manifest = Some(ObjectRef {
             number: end,
@@ -309,7 +311,8 @@ impl World<'_> {
 
     /// The mirror takes one step at a leader, even after the promotion.
     fn copy(&mut self, node: usize, replica: &Replica, led: &Led) -> Result<(), Violation> {
-        let (key, leader_epoch) = (replica.key(), led.state.leader_epoch);
+        let key = replica.key();
+        let leader_epoch = led.state.leader_epoch;
         let source = self.oracle.outside.sources.get(&key);
         let Some((step, kind)) = source.and_then(|it| next_step(it, led)) else {
             return Ok(());
@@ -340,7 +343,8 @@ impl World<'_> {
 
 /// The step that brings a leader's log closer to the source's, and its name in the counts.
 fn next_step(source: &Source, led: &Led) -> Option<(Step, &'static str)> {
-    let (start, end) = (raw(led.log.log_start()), raw(led.log.log_end()));
+    let start = raw(led.log.log_start());
+    let end = raw(led.log.log_end());
     if source.is_forked_from(&led.log) {
         Some((
             Step::SetAside(offset(source.shared_end)),

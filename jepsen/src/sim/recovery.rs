@@ -11,7 +11,8 @@ use super::world::World;
 impl World<'_> {
     /// Sends the open questions of this node's controller, if it is one, and submits the elections that are due.
     pub(super) fn recover_partitions(&mut self, node: usize) {
-        let (now, settings) = (self.mono(), &self.settings);
+        let now = self.mono();
+        let settings = &self.settings;
         let machine = self.nodes.get_mut(node);
         let Some(process) = machine.and_then(|machine| machine.process.as_mut()) else {
             return;
@@ -20,7 +21,8 @@ impl World<'_> {
         let Some(controller) = process.controller.as_mut().filter(|c| c.is_active) else {
             return;
         };
-        let (mut due, mut questions) = (Vec::new(), Vec::new());
+        let mut due = Vec::new();
+        let mut questions = Vec::new();
         for inquiry in &mut controller.inquiries {
             inquiry.follow(settings, &image);
             due.extend(inquiry.due(now));

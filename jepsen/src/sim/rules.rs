@@ -175,7 +175,8 @@ pub(super) fn describe_replica(view: &View) -> String {
             &led.log,
         ),
         View::Followed(followed) => {
-            let (epoch, high_watermark) = (followed.leader_epoch, followed.high_watermark);
+            let epoch = followed.leader_epoch;
+            let high_watermark = followed.high_watermark;
             ("follows", epoch, high_watermark, &followed.log)
         }
         View::Closed => return "closed".to_owned(),

@@ -127,7 +127,8 @@ fn failure<P: Simulated>(
     violation: &Violation,
     before: usize,
 ) -> Failure {
-    let (mut shortest, mut story) = (Vec::new(), Vec::new());
+    let mut shortest = Vec::new();
+    let mut story = Vec::new();
     if before < FAILURES_MAX && !options.until_broken {
         let plan = shrink(&P::draw(seed, options.events), violation);
         let last = plan.play(true);

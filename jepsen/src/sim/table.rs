@@ -113,7 +113,9 @@ impl World<'_> {
         if waits || self.nodes.get(node).is_some_and(|node| node.is_paused) {
             return;
         }
-        let (number, now, wall) = (self.number(), self.now, self.clock.wall());
+        let number = self.number();
+        let now = self.now;
+        let wall = self.clock.wall();
         let mut rng = self.rng.fork();
         let bytes = if is_by_producer {
             let writer = &mut self.oracle.writer;
@@ -123,7 +125,8 @@ impl World<'_> {
         } else {
             table::other_producers_batch(&number.to_string(), KEYS, wall, &mut rng)
         };
-        let (deadline, ears) = (self.produce_deadline(), self.ears.clone());
+        let deadline = self.produce_deadline();
+        let ears = self.ears.clone();
         if let Some(replica) = self.process(node).and_then(|process| process.replica(key)) {
             let batch = BytesMut::from(&bytes[..]);
             client::produce(&replica, node, &ears, batch, 1, is_by_producer, deadline);

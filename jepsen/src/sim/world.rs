@@ -456,7 +456,9 @@ impl<'p> World<'p> {
             }
             (Event::Tick | Event::Disk | Event::Quorum | Event::Follow | Event::Commit(_), _) => {}
             (Event::Arrive(message), _) => {
-                let (from, to, body) = (message.from + 1, message.to + 1, &message.body);
+                let from = message.from + 1;
+                let to = message.to + 1;
+                let body = &message.body;
                 self.tell(|| format!("{from} -> {to}: {body:?}"));
             }
             (event, Some(node)) => self.tell(|| format!("{node}: {event:?}")),
@@ -516,7 +518,9 @@ impl<'p> World<'p> {
     fn hear_clients(&mut self) -> Result<(), Violation> {
         for told in self.ears.take() {
             self.tell(|| {
-                let (node, key, answer) = (told.node + 1, told.key, told.answer);
+                let node = told.node + 1;
+                let key = told.key;
+                let answer = told.answer;
                 format!(
                     "{node} answers a client of {key:?}, batch {:x}: {answer:?}",
                     told.crc
@@ -729,7 +733,8 @@ impl<'p> World<'p> {
             }
         }
         if let Some(before) = self.quorum.leader {
-            let (term, late) = (self.quorum.term, self.rng.below(250));
+            let term = self.quorum.term;
+            let late = self.rng.below(250);
             self.schedule_on(before, late, Event::Deposed(term));
             self.counts.add("controller change");
         }
@@ -737,7 +742,8 @@ impl<'p> World<'p> {
         self.quorum.leader = Some(leader);
         self.quorum.leader_boot = self.nodes.get(leader).map_or(0, |node| node.boot);
         self.quorum.alone_since = None;
-        let (term, late) = (self.quorum.term, 1 + self.rng.below(30));
+        let term = self.quorum.term;
+        let late = 1 + self.rng.below(30);
         self.schedule_on(leader, late, Event::Lead(term));
         Ok(())
     }

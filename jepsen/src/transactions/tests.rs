@@ -290,7 +290,8 @@ fn a_duplicate_write_is_found() {
 #[test]
 fn transactions_that_read_each_other_are_found() {
     let mut story = story();
-    let (mut one, mut other) = (story.begin(&[A], &[B]), story.begin(&[B], &[A]));
+    let mut one = story.begin(&[A], &[B]);
+    let mut other = story.begin(&[B], &[A]);
     story.ask_to_commit(&mut one);
     story.ask_to_commit(&mut other);
     story.end(one, End::Committed);
@@ -301,7 +302,8 @@ fn transactions_that_read_each_other_are_found() {
 #[test]
 fn a_cycle_that_needs_the_order_of_writes_is_allowed() {
     let mut story = story();
-    let (first, second) = (story.begin(&[A], &[B]), story.begin(&[(0, 1, 12), B], &[]));
+    let first = story.begin(&[A], &[B]);
+    let second = story.begin(&[(0, 1, 12), B], &[]);
     story.end(second, End::Committed);
     story.end(first, End::Committed);
     story.poll(&[A, (0, 1, 12)]);

@@ -54,7 +54,8 @@ pub(super) fn committed(
     aborted.sort_unstable();
     let mut aborted = aborted.into_iter().peekable();
     let mut aborting = BTreeSet::new();
-    let (mut records, mut position) = (Vec::new(), from);
+    let mut records = Vec::new();
+    let mut position = from;
     for batch in Batches::new(bytes) {
         let batch = match batch {
             // A node may truncate the last batch of an answer.

@@ -291,10 +291,8 @@ mod tests {
         assert!(limit(RestartCause::Leader, 1.0) > limit(RestartCause::Leader, 0.0));
         assert!(limit(RestartCause::Vote, 0.0) > limit(RestartCause::Leader, 1.0));
         for count in 1..=BACKOFF_DOUBLINGS_MAX {
-            let (before, after) = (
-                RestartCause::Candidacy(count),
-                RestartCause::Candidacy(count + 1),
-            );
+            let before = RestartCause::Candidacy(count);
+            let after = RestartCause::Candidacy(count + 1);
             assert_eq!(limit(before, 0.5) * 2, limit(after, 0.5));
         }
         let longest = limit(RestartCause::Candidacy(u32::MAX), 1.0);
@@ -305,7 +303,8 @@ mod tests {
     /// longest log, and so be the only node that can win.
     #[tokio::test(start_paused = true)]
     async fn a_node_unfit_to_lead_delays_only_its_first_candidacy() {
-        let (timer, timing) = (ElectionTimer::new(), Timing::default());
+        let timer = ElectionTimer::new();
+        let timing = Timing::default();
         let more = Duration::from_secs(4);
         let wait = async || {
             let begin = Instant::now();
@@ -325,7 +324,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_timer_does_not_expire_during_a_leaders_call() {
-        let (timer, timing) = (ElectionTimer::new(), Timing::default());
+        let timer = ElectionTimer::new();
+        let timing = Timing::default();
         let call = timer.suspend_during_leader_call();
         let waited = |within| {
             tokio::time::timeout(

@@ -54,7 +54,8 @@ mod tests {
 
     #[test]
     fn an_unfit_leader_pauses_heartbeats_with_exponential_backoff() {
-        let (mut leader, begin) = (HeartbeatPauseSchedule::default(), Instant::now());
+        let mut leader = HeartbeatPauseSchedule::default();
+        let begin = Instant::now();
         let mut at = |seconds, is_unfit| {
             leader.should_pause_heartbeats(begin + Duration::from_secs(seconds), is_unfit)
         };

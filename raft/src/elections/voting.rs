@@ -128,7 +128,8 @@ impl RaftInner {
 
     /// Whether this node is the leader, is not handing its leadership over, and has recently heard from a majority.
     fn is_leader_with_live_majority(&self) -> bool {
-        let (me, metrics) = (self.config.node, self.engine.server_metrics());
+        let me = self.config.node;
+        let metrics = self.engine.server_metrics();
         let metrics = metrics.borrow_watched();
         let answers = |voter| {
             let last = self.network.peer_answers.last_answered_at(voter);

@@ -54,7 +54,8 @@ async fn start_node() -> Raft {
 
 async fn start_node_on_disk(fs: &MemoryFs) -> Raft {
     let config = RaftConfig::new(ClusterId([7; 16]), NodeId(1), DirectoryId([1; 16]));
-    let (fs, dir) = (Arc::new(fs.clone()), PathBuf::from("/q"));
+    let fs = Arc::new(fs.clone());
+    let dir = PathBuf::from("/q");
     let started = Raft::start(config, fs, dir, Arc::new(NoNetwork), NoopMachine).await;
     started.unwrap()
 }

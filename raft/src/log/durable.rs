@@ -41,7 +41,8 @@ impl SyncedEnd {
         let mut bytes = [0; FILE_SIZE];
         file.read_at(0, &mut bytes).ok()?;
         let mut cursor = Cursor::new(bytes.get(FILE_HEADER.len()..)?);
-        let (sequence, log_end) = (cursor.read_u64()?, cursor.read_u64()?);
+        let sequence = cursor.read_u64()?;
+        let log_end = cursor.read_u64()?;
         let read = Self { sequence, log_end };
         (read.encode() == bytes).then_some(read)
     }
@@ -99,7 +100,8 @@ mod tests {
         let fields = b"OTRD\x01\0\0\0\x03\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0";
         let checksum = crc32fast::hash(fields).to_le_bytes();
         assert_eq!(bytes, [&fields[..], &checksum].concat());
-        let (fs, dir) = (MemoryFs::default(), Path::new("/log"));
+        let fs = MemoryFs::default();
+        let dir = Path::new("/log");
         for (position, byte) in (0..).zip(bytes) {
             SyncedEndFile::open(&fs, dir).write(durable);
             assert_eq!(SyncedEnd::read(&fs, dir), Some(durable));

@@ -181,7 +181,8 @@ impl Entries {
                 .unwrap_or(usize::MAX)
                 .min(self.slots.len())
         };
-        let (start, end) = (at(range.start), at(range.end));
+        let start = at(range.start);
+        let end = at(range.end);
         self.slots.range(start..end.max(start))
     }
 

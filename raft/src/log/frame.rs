@@ -144,8 +144,10 @@ pub(crate) fn decode(segment: &[u8], position: usize) -> Result<Frame, FrameErro
     let mut fields = || {
         let magic = cursor.read_u32()?;
         let [version, kind, _, _] = cursor.read_array::<4>()?;
-        let (size, durable) = (cursor.read_u32()?, cursor.read_u32()?);
-        let (sequence, _chain) = (cursor.read_u64()?, cursor.read_u32()?);
+        let size = cursor.read_u32()?;
+        let durable = cursor.read_u32()?;
+        let sequence = cursor.read_u64()?;
+        let _chain = cursor.read_u32()?;
         let checksum = cursor.read_u32()?;
         Some((magic, version, kind, size, durable, sequence, checksum))
     };
@@ -208,7 +210,8 @@ fn decode_content(kind: u8, body: &[u8]) -> Option<Content> {
         1 => Content::Segment(archive::from_bytes::<SegmentHeaderRecord>(body)?),
         2 => {
             let entry = archive::zero_copy_view::<EntryRecord>(body)?;
-            let (term, index) = (entry.id.term.into(), entry.id.index.into());
+            let term = entry.id.term.into();
+            let index = entry.id.index.into();
             Content::Entry(LogIdRecord { term, index })
         }
         3 => Content::Vote(archive::from_bytes::<VoteRecord>(body)?),

@@ -93,7 +93,8 @@ fn replay_segments(
     dir: &Path,
     numbers: &[u64],
 ) -> Result<(ReplayedLogState, Option<LastSegment>), StartError> {
-    let (mut replay, mut tail) = (ReplayedLogState::new(), None);
+    let mut replay = ReplayedLogState::new();
+    let mut tail = None;
     // Read the file `durable`, which records how far the log is synced, before reading the segments. The node may be running and appending
     // frames. If the file were read afterwards, it could include frames that the replay did not see, which would be reported as lost.
     let durable = SyncedEnd::read(fs, dir);

@@ -99,7 +99,8 @@ impl FreeSpace {
 
     /// Waits until the preallocation of the next segment has succeeded or failed, or a write is blocked.
     pub(super) async fn wait_for_preallocation(&self) {
-        let (mut next, mut blocked) = (self.next.subscribe(), self.is_blocked.subscribe());
+        let mut next = self.next.subscribe();
+        let mut blocked = self.is_blocked.subscribe();
         // Neither wait can fail, because `self` owns the senders.
         tokio::select! {
             _ = next.wait_for(|next| *next != PreallocationState::Unknown) => {}

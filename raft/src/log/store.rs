@@ -389,10 +389,8 @@ impl LogStore {
     /// While the disk is full, periodically tries again to preallocate the next segment. The node then notices freed space even if nothing
     /// is being written. The future completes when the log is dropped.
     pub(crate) fn retry_preallocation_periodically(&self) -> impl Future<Output = ()> + use<> {
-        let (mut next, queue) = (
-            self.shared.free_space.watch_preallocation_state(),
-            self.queue.downgrade(),
-        );
+        let mut next = self.shared.free_space.watch_preallocation_state();
+        let queue = self.queue.downgrade();
         async move {
             while next
                 .wait_for(|next| *next == PreallocationState::Full)
@@ -564,8 +562,8 @@ impl LogStore {
         let Some(last) = held else {
             return Ok(());
         };
-        let (mut durable_end, mut failure) =
-            (self.shared.durable_end.subscribe(), self.watch_failure());
+        let mut durable_end = self.shared.durable_end.subscribe();
+        let mut failure = self.watch_failure();
         tokio::select! {
             biased;
             _ = durable_end.wait_for(|end| *end > last) => return Ok(()),

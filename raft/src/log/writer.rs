@@ -158,7 +158,8 @@ impl Writer {
             has_spare,
             durable,
         } = recovered;
-        let (purged, last) = (entries.last_purged(), entries.last_id());
+        let purged = entries.last_purged();
+        let last = entries.last_id();
         let state = SegmentHeaderRecord {
             number: active.number,
             vote,
@@ -477,7 +478,8 @@ impl Writer {
                 state.entries.replace_entry_bytes(id, content.slice(range));
             }
         });
-        let (number, last_index) = (self.active.number, self.active.last_index);
+        let number = self.active.number;
+        let last_index = self.active.last_index;
         self.sealed.push_back(SealedSegment { number, last_index });
         Ok(())
     }
@@ -530,7 +532,9 @@ impl Writer {
         if !matches!(self.spare, PreallocatedSegment::Missing) {
             return Ok(());
         }
-        let (fs, dir, size) = (Arc::clone(&self.fs), self.dir.clone(), self.segment_size);
+        let fs = Arc::clone(&self.fs);
+        let dir = self.dir.clone();
+        let size = self.segment_size;
         let shared = Arc::clone(&self.shared);
         let create = move || {
             let made = segment::create_zero_filled(&*fs, &dir, segment::SPARE_FILE_NAME, size)

@@ -304,7 +304,8 @@ pub(super) mod tests {
     #[test]
     fn the_place_of_a_voter_with_a_new_disk_is_reserved_until_the_node_is_dead() {
         let (metrics, mut seating) = healthy_cluster(3, 4);
-        let (from, to) = (None, Some(NodeId(3)));
+        let from = None;
+        let to = Some(NodeId(3));
         assert_eq!(
             seating.next_step(&metrics, &[reachable_node_with_disk(3, 9)]),
             Some(Step::Promise { from, to })
@@ -314,7 +315,8 @@ pub(super) mod tests {
         mark_unresponsive(&mut metrics, 3);
         assert_eq!(seating.next_step(&metrics, &[]), None);
         seating.dead = node_ids(&[3]);
-        let (from, to) = (to, Some(NodeId(4)));
+        let from = to;
+        let to = Some(NodeId(4));
         assert_eq!(
             seating.next_step(&metrics, &[]),
             Some(Step::Promise { from, to })

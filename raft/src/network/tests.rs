@@ -123,7 +123,8 @@ async fn an_impossible_response_is_rejected_before_it_reaches_openraft() {
 /// reported a healthy majority although it could commit nothing.
 #[tokio::test(start_paused = true)]
 async fn answers_to_heartbeats_are_ignored_shortly_after_a_failed_append() {
-    let (peer_answers, peer) = (PeerAnswerTracker::default(), NodeId(2));
+    let peer_answers = PeerAnswerTracker::default();
+    let peer = NodeId(2);
     let is_heard = async || {
         sleep(Duration::from_secs(2)).await;
         peer_answers.record_call_result(peer, CallClass::Consensus, true);

@@ -103,7 +103,8 @@ async fn assert_startup_discards_stale_log(term: u64) {
     };
     snapshots.unwrap().save(meta, Arc::default()).await.unwrap();
 
-    let (files, dir) = (Arc::clone(&fs), PathBuf::from("/q"));
+    let files = Arc::clone(&fs);
+    let dir = PathBuf::from("/q");
     let started = Raft::start(config(), files, dir, Arc::new(NoNetwork), NoopMachine).await;
     let raft = started.unwrap();
     let metrics = raft.metrics();
@@ -137,7 +138,8 @@ impl StateMachine for PanickingMachine {
 /// Regression: openraft reported a panic of the state machine as a normal stop, so the node stopped working but its process did not exit.
 #[tokio::test]
 async fn a_panic_of_the_state_machine_is_fatal() {
-    let (fs, dir) = (Arc::new(MemoryFs::default()), PathBuf::from("/q"));
+    let fs = Arc::new(MemoryFs::default());
+    let dir = PathBuf::from("/q");
     let started = Raft::start(config(), fs, dir, Arc::new(NoNetwork), PanickingMachine).await;
     let raft = started.unwrap();
     let member = Member {

@@ -47,7 +47,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<SnapshotView<'_>, DecodeError> {
     let mut fields = || {
         let magic = cursor.read_u32()?;
         let [version, ..] = cursor.read_array::<4>()?;
-        let (meta_size, state_size) = (cursor.read_u32()?, cursor.read_u64()?);
+        let meta_size = cursor.read_u32()?;
+        let state_size = cursor.read_u64()?;
         Some((magic, version, meta_size, state_size, cursor.read_u32()?))
     };
     let fields = fields().ok_or(Invalid("the header is truncated"))?;

@@ -31,8 +31,10 @@ pub(crate) async fn assert_quorum_commits_despite_fault(world: Rc<SimulatedClust
     sleep(Duration::from_secs(5)).await;
     let before = propose_until_committed(&world, "before", Duration::from_secs(15)).await;
     let at = world.with_rng(|rng| rng.index(NODE_IDS.len()));
-    let (node, network) = (NODE_IDS[at], &world.network);
-    let (mut within, mut keeps_leader) = (Duration::from_secs(15), node != before.0);
+    let node = NODE_IDS[at];
+    let network = &world.network;
+    let mut within = Duration::from_secs(15);
+    let mut keeps_leader = node != before.0;
     match FAULT_NAMES[fault] {
         name if name.contains("calls") => network.add_firewall_rule(
             node,
@@ -96,7 +98,8 @@ pub(crate) async fn propose_until_committed(
     name: &str,
     within: Duration,
 ) -> (NodeId, Term) {
-    let (began, mut attempt) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut attempt = 0;
     loop {
         for running in NODE_IDS.into_iter().filter_map(|node| world.node(node)) {
             attempt += 1;

@@ -342,7 +342,8 @@ impl StateMachine for HashingStateMachine {
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let (last, rest) = snapshot.split_first_chunk().ok_or("cut off")?;
         let (digest, _) = rest.split_first_chunk().ok_or("cut off")?;
-        let (last, digest) = (u64::from_le_bytes(*last), u64::from_le_bytes(*digest));
+        let last = u64::from_le_bytes(*last);
+        let digest = u64::from_le_bytes(*digest);
         *self.state.lock().unwrap() = AppliedIndexAndHash { last, digest };
         let is_start = !*self.is_started.lock().unwrap();
         self.history

@@ -192,7 +192,8 @@ impl ClusterWithOperator {
         if host.process.is_some() {
             return;
         }
-        let (number, incarnation) = (self.next_unique_number(), host.incarnation);
+        let number = self.next_unique_number();
+        let incarnation = host.incarnation;
         let cluster = ClusterId([u8::try_from(incarnation).unwrap(); 16]);
         let config = RaftConfig {
             segment_size: 68 << 10,
@@ -249,7 +250,8 @@ impl ClusterWithOperator {
 
     /// For as long as `process` runs, checks that it has no fatal error and that each term has at most one leader (invariant Q2).
     async fn watch_node(self: Rc<Self>, process: Process) {
-        let (node, mut leadership) = (process.raft.node(), process.raft.leadership());
+        let node = process.raft.node();
+        let mut leadership = process.raft.leadership();
         while self.is_running(&process) {
             let now = *leadership.borrow_and_update();
             if now.leader == Some(node) {
@@ -350,8 +352,8 @@ impl ClusterWithOperator {
             self.find_leader_that_can_commit()
                 .await
                 .is_some_and(|leader| {
-                    let (metrics, seating) =
-                        (leader.raft.metrics(), leader.voter_selection_input());
+                    let metrics = leader.raft.metrics();
+                    let seating = leader.voter_selection_input();
                     let members: BTreeMap<_, _> = metrics
                         .voters
                         .clone()

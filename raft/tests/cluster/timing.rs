@@ -36,7 +36,8 @@ fn nodes_300_ms_apart_keep_their_leader_and_commit() {
 fn a_dead_leader_is_usually_replaced_within_half_a_second() {
     let mut times = run_seeds(15, |seed| run_on_virtual_clock(measure_failover_time(seed)));
     times.sort();
-    let (median, longest) = (times[times.len() / 2], times[times.len() - 1]);
+    let median = times[times.len() / 2];
+    let longest = times[times.len() - 1];
     println!("without a leader: {median:?} in the median, {longest:?} at most");
     assert!(median < Duration::from_millis(500) || times.len() == 1);
 }

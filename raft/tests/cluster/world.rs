@@ -155,7 +155,8 @@ impl SimulatedCluster {
 
     /// Starts a second process on a copy of the disk of `node`. The clone can call other nodes, but calls to `node` reach the original.
     pub(crate) async fn start_second_process_on_disk_copy(&self, node: NodeId) {
-        let (Disk { disk, directory }, incarnation) = (self.disk(node), u64::MAX);
+        let Disk { disk, directory } = self.disk(node);
+        let incarnation = u64::MAX;
         let mut config = self.config(node, directory);
         config.io = IoMode::Task {
             delay_max: Duration::from_millis(1),
@@ -220,7 +221,8 @@ impl SimulatedCluster {
                 incarnation,
                 network: self.network.clone(),
             };
-            let (fs, dir) = (Arc::new(disk.mount()), PathBuf::from("/q"));
+            let fs = Arc::new(disk.mount());
+            let dir = PathBuf::from("/q");
             let crashes = disk.counts().crashes;
             let started = Raft::start(config.clone(), fs, dir, Arc::new(transport), machine).await;
             match started {
@@ -420,7 +422,8 @@ impl SimulatedCluster {
             .into_iter()
             .filter(|node| *node != leader)
             .collect();
-        let (full, late) = (others[0], others[1]);
+        let full = others[0];
+        let late = others[1];
         let raft = self.node(leader).expect("it leads").raft;
         let propose = async |number: u64| {
             let mut command = format!("full:{number}:").into_bytes();
@@ -500,7 +503,8 @@ impl SimulatedCluster {
         self.network.detach(node);
         self.history
             .update_counts(|counts| counts.stale_processes += 1);
-        let (network, incarnation) = (self.network.clone(), running.incarnation);
+        let network = self.network.clone();
+        let incarnation = running.incarnation;
         let silent = Duration::from_millis(self.with_rng(|rng| rng.below(8000)));
         self.spawn(async move {
             sleep(silent).await;

@@ -165,7 +165,9 @@ fn a_node_starts_uninitialized_after_its_files_are_renamed_to_backups() {
 
 /// Creates a new quorum from the readable state on `disk`. Returns the description of what was read from the old quorum's files.
 fn recover_quorum(disk: &SimDisk) -> std::io::Result<Remains> {
-    let (fs, dir, mut journal) = (disk.mount(), Path::new(DIR), CommandRecorder::default());
+    let fs = disk.mount();
+    let dir = Path::new(DIR);
+    let mut journal = CommandRecorder::default();
     let remains = Remains::read(&fs, dir, &mut journal).unwrap();
     remains.begin_anew(
         &fs,

@@ -333,7 +333,8 @@ fn a_leader_sends_an_intact_snapshot_although_its_snapshot_file_is_damaged() {
     runtime_with_paused_clock().block_on(async {
         let dir = tempfile::tempdir().unwrap();
         let wire = LocalNetwork::default();
-        let (fs, transport) = (Arc::new(ottla_raft::fs::StdFs), Arc::new(wire.clone()));
+        let fs = Arc::new(ottla_raft::fs::StdFs);
+        let transport = Arc::new(wire.clone());
         let started = Raft::start(
             config(),
             fs,

@@ -371,7 +371,9 @@ fn current_thread_id() -> Vec<u8> {
 async fn a_large_command_is_not_applied_on_the_thread_that_sends_heartbeats() {
     let dir = tempfile::tempdir().unwrap();
     let config = RaftConfig::new(CLUSTER, NODE, DIRECTORY_ID);
-    let (fs, dir, transport) = (Arc::new(StdFs), dir.path().to_owned(), Arc::new(NoNetwork));
+    let fs = Arc::new(StdFs);
+    let dir = dir.path().to_owned();
+    let transport = Arc::new(NoNetwork);
     let raft = Raft::start(config, fs, dir, transport, ThreadIdReportingStateMachine)
         .await
         .unwrap();

@@ -16,10 +16,8 @@ pub(super) fn add_mirror_details(
     version: i16,
 ) -> Option<()> {
     let request = UpdateMirrorRequest::decode(request, version).ok()?;
-    let (name, change) = (
-        &request.name,
-        MirrorChange::decode(&request.change).filter(|it| !it.validate_only)?,
-    );
+    let name = &request.name;
+    let change = MirrorChange::decode(&request.change).filter(|it| !it.validate_only)?;
     let mirror = change
         .mirror
         .as_ref()

@@ -228,7 +228,8 @@ pub(super) fn target_extractor(api: ApiKey) -> Option<TargetExtractor> {
             elect_replica::ElectReplicaRequest,
             ElectReplicaResponse,
             |asked, told| {
-                let (index, replica) = (asked.partition_index, asked.replica_id);
+                let index = asked.partition_index;
+                let replica = asked.replica_id;
                 let detail = format!("partition {index} replica {replica}");
                 vec![target(
                     topic_resource(&asked.topic),
@@ -292,7 +293,8 @@ pub(super) fn target_extractor(api: ApiKey) -> Option<TargetExtractor> {
                 for (topic, results) in asked.topics.iter().zip(&told.responses) {
                     let name = shortened(&topic.topic_name);
                     for (one, result) in topic.partitions.iter().zip(&results.partitions) {
-                        let (index, start) = (one.partition_index, one.start_offset);
+                        let index = one.partition_index;
+                        let start = one.start_offset;
                         let detail = format!("{name}-{index} starts at {start}");
                         targets.push(target(group.clone(), detail, result.error_code));
                     }
@@ -509,7 +511,8 @@ pub(super) fn target_extractor(api: ApiKey) -> Option<TargetExtractor> {
             DeferTxnMarkerResponse,
             |asked, told| {
                 let outcome = if asked.is_commit { "commit" } else { "abort" };
-                let (id, producer) = (TopicId::new(asked.topic_id), asked.producer_id);
+                let id = TopicId::new(asked.topic_id);
+                let producer = asked.producer_id;
                 let detail = format!("{outcome} of producer {producer} in topic id {id}");
                 vec![target(cluster_resource(), detail, told.error_code)]
             }

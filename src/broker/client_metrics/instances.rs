@@ -245,7 +245,8 @@ impl Instances {
         if now.since(self.swept_at) >= EXPIRY_SCAN_INTERVAL {
             self.drop_expired(now, subscriptions);
         }
-        let (key, connection) = (client.instance_key(), client.connection.clone());
+        let key = client.instance_key();
+        let connection = client.connection.clone();
         if self.by_key.len() >= INSTANCE_COUNT_MAX && !self.by_key.contains_key(&key) {
             self.evict_one_instance();
         }
@@ -306,10 +307,8 @@ impl Instance {
         if self.version == subscriptions.version {
             return 0;
         }
-        let (merged_subscription, size) = (
-            MergedSubscription::new(subscriptions, &self.client),
-            self.series.size_bytes(),
-        );
+        let merged_subscription = MergedSubscription::new(subscriptions, &self.client);
+        let size = self.series.size_bytes();
         if merged_subscription.metrics != self.merged_subscription.metrics {
             self.series = Arc::new(
                 self.series

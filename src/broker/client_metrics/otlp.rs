@@ -26,7 +26,8 @@ pub(super) fn decode_points(
     size_max: usize,
     merged_subscription: &MergedSubscription,
 ) -> Result<(Vec<Point>, u64), Refusal> {
-    let (mut points, mut dropped_count) = (Vec::new(), 0);
+    let mut points = Vec::new();
+    let mut dropped_count = 0;
     if push.payload.is_empty() {
         return Ok((points, dropped_count));
     }

@@ -79,7 +79,8 @@ impl SeriesSet {
         client_size: usize,
         room: usize,
     ) -> (Self, u64) {
-        let (mut next, mut dropped_count) = (Self::default(), 0);
+        let mut next = Self::default();
+        let mut dropped_count = 0;
         for point in points {
             let before = next
                 .samples

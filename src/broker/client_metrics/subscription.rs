@@ -78,7 +78,8 @@ impl MergedSubscription {
     /// Combines the subscriptions that match `client`. The client must push the metrics of every matching subscription. The shortest of the
     /// subscriptions' intervals applies, capped at the default interval.
     pub(super) fn new(subscriptions: &Subscriptions, client: &Client) -> Self {
-        let (mut metrics, mut interval_ms) = (BTreeSet::new(), INTERVAL_MS_DEFAULT);
+        let mut metrics = BTreeSet::new();
+        let mut interval_ms = INTERVAL_MS_DEFAULT;
         for subscription in &subscriptions.all {
             if subscription.matches(|selector| client.selector_value(selector)) {
                 metrics.extend(subscription.metrics.iter().map(String::as_str));

@@ -57,7 +57,8 @@ impl TelemetryFixture {
     }
 
     fn subscribe(&mut self, id: &str) -> Result<Arc<MergedSubscription>, Refusal> {
-        let (now, client) = (MonoMillis::from_millis(self.now_ms), self.client(id));
+        let now = MonoMillis::from_millis(self.now_ms);
+        let client = self.client(id);
         self.instances.subscribe(now, &self.subscriptions, client)
     }
 

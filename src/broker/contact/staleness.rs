@@ -84,7 +84,8 @@ mod tests {
     /// Whether the metadata are stale after each heartbeat. Each input holds the controller's metadata version, the broker's version,
     /// and whether calls from other nodes fail to reach the broker.
     fn staleness_after_each_heartbeat<const N: usize>(answers: [(u64, u64, bool); N]) -> [bool; N] {
-        let (mut staleness, mut now) = (Staleness::default(), MonoMillis::ZERO);
+        let mut staleness = Staleness::default();
+        let mut now = MonoMillis::ZERO;
         answers.map(|(controllers, own, is_deaf)| {
             now = now.saturating_add(Duration::from_secs(2));
             staleness.set_unreachable(is_deaf);
@@ -148,7 +149,8 @@ mod tests {
 
     #[test]
     fn a_fencing_reported_above_the_controllers_version_is_discarded() {
-        let (mut staleness, own) = (Staleness::default(), ImageVersion(80));
+        let mut staleness = Staleness::default();
+        let own = ImageVersion(80);
         staleness.record_applied_version(own);
         staleness.record_fenced_in_version(ImageVersion(100));
         staleness.record_heartbeat_versions(MonoMillis::ZERO, own, own);

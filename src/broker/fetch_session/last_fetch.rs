@@ -81,7 +81,8 @@ mod tests {
     #[test]
     fn a_last_fetch_is_cached_only_if_the_shared_budget_has_room() {
         let room = LastFetchCacheBudget(Arc::new(Semaphore::new(3 * PARTITION_OVERHEAD_BYTES)));
-        let (first, second) = (LastFetchCache::default(), LastFetchCache::default());
+        let first = LastFetchCache::default();
+        let second = LastFetchCache::default();
         let request = session_request(0, -1, &[0, 1]);
         let kept = weak_reference_to_session(first.start_full_fetch(&room, &request));
         assert!(kept.ptr_eq(&weak_reference_to_session(
@@ -98,7 +99,8 @@ mod tests {
 
     #[test]
     fn fetching_far_fewer_partitions_frees_cache_memory() {
-        let (room, last) = (LastFetchCacheBudget::default(), LastFetchCache::default());
+        let room = LastFetchCacheBudget::default();
+        let last = LastFetchCache::default();
         last.start_full_fetch(&room, &session_request(0, -1, &[0, 1, 2, 3, 4]));
         last.start_full_fetch(&room, &session_request(0, -1, &[0]));
         assert_eq!(
@@ -109,7 +111,8 @@ mod tests {
 
     #[test]
     fn concurrent_fetches_on_one_connection_keep_separate_partitions() {
-        let (room, last) = (LastFetchCacheBudget::default(), LastFetchCache::default());
+        let room = LastFetchCacheBudget::default();
+        let last = LastFetchCache::default();
         let first = last.start_full_fetch(&room, &session_request(0, -1, &[0, 1]));
         let second = last.start_full_fetch(&room, &session_request(0, -1, &[2]));
         let count = |visit: &Visit| visit.open().unwrap().partitions.count();

@@ -329,7 +329,8 @@ impl Partitions {
                 continue;
             };
             let target = find(*place, &entry.key, &entry.ask);
-            let (now, before) = (replica(&target), entry.watched.as_ref());
+            let now = replica(&target);
+            let before = entry.watched.as_ref();
             if now.map(Arc::as_ptr) != before.map(|(before, _)| Arc::as_ptr(before)) {
                 // The session starts watching this replica only now, so it may have missed a change since the caller loaded the metadata.
                 // To be safe, make the next fetch read the partition too.

@@ -60,7 +60,8 @@ pub(super) async fn statistics_as_config_entries(
                 }
             }
             for topic in image.topics().iter() {
-                let (name, all) = (&**topic.name(), topic.partitions());
+                let name = &**topic.name();
+                let all = topic.partitions();
                 let leaderless: Vec<_> = all
                     .filter(|(_, it)| it.leader.is_none())
                     .map(|(index, _)| index.get())

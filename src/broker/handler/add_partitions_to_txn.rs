@@ -134,7 +134,8 @@ fn authorized_partitions(
     is_of_client: bool,
 ) -> Result<BTreeSet<TopicPartition>, BTreeMap<TopicPartition, ErrorCode>> {
     let image = cx.broker.metadata.load();
-    let (mut existing, mut refused) = (BTreeSet::new(), BTreeMap::new());
+    let mut existing = BTreeSet::new();
+    let mut refused = BTreeMap::new();
     for asked in &asked.topics {
         let name = &*asked.name;
         let is_allowed = !is_of_client

@@ -37,7 +37,8 @@ pub(crate) async fn handle<'r>(
     let altered = alter_quotas(cx, command).await;
     // The response lists each entity once, with the result of its last entry in the request. A second entry for the same entity is
     // invalid, so a repeated entity gets an error even if its first entry was applied.
-    let (mut answered, mut entries) = (BTreeSet::new(), Vec::new());
+    let mut answered = BTreeSet::new();
+    let mut entries = Vec::new();
     for (entry, checked) in request.entries.into_iter().zip(checked).rev() {
         let parts = entry.entity.into_iter();
         let parts: BTreeMap<_, _> = parts
@@ -82,7 +83,8 @@ fn parse_changes(
     if !named.insert(entity.clone()) {
         return Err(Failure::invalid_request("Ignoring duplicate entity"));
     }
-    let (mut keys, mut changes) = (BTreeSet::new(), Vec::new());
+    let mut keys = BTreeSet::new();
+    let mut changes = Vec::new();
     for op in &entry.ops {
         if !keys.insert(&op.key) {
             return Err(Failure::invalid_request(format!(

@@ -73,7 +73,8 @@ pub(crate) async fn handle<'r>(
 
 /// Keeps only the first entry of each user, and turns it into an error if the user had several entries.
 fn refuse_duplicate_users(checked: &mut Vec<UserAndParsedChange<'_>>) {
-    let (mut seen, mut repeated) = (BTreeSet::new(), BTreeSet::new());
+    let mut seen = BTreeSet::new();
+    let mut repeated = BTreeSet::new();
     checked.retain(|(user, _)| {
         let is_first = seen.insert(user.clone());
         if !is_first {

@@ -20,7 +20,8 @@ pub(crate) async fn handle(
         target: request.target.into_owned(),
         body,
     };
-    let (mut origin, mut error_code) = (Origin::of_request(cx), ErrorCode::None);
+    let mut origin = Origin::of_request(cx);
+    let mut error_code = ErrorCode::None;
     let reply = match request.principal {
         None => registry::authorize_and_answer(cx.clone(), origin, rest).await,
         Some(principal) if authorize(cx, Operation::ClusterAction, Resource::Cluster) => {

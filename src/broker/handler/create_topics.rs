@@ -158,7 +158,8 @@ pub(crate) async fn request_auto_creation(
                     ErrorCode::NotController
                     | ErrorCode::RequestTimedOut
                     | ErrorCode::ThrottlingQuotaExceeded => {
-                        let (name, reason) = (topic.name, topic.error_message);
+                        let name = topic.name;
+                        let reason = topic.error_message;
                         tracing::info!(%name, reason = reason.as_deref(), "a topic was not created");
                     }
                     ErrorCode::PolicyViolation if is_paused => {}
@@ -176,7 +177,8 @@ pub(crate) async fn request_auto_creation(
 }
 
 fn decode_response(answer: &[u8]) -> Result<CreateTopicsResponse<'_>, DecodeError> {
-    let (api, version) = (ApiKey::CreateTopics, ApiKey::CreateTopics.served().max);
+    let api = ApiKey::CreateTopics;
+    let version = ApiKey::CreateTopics.served().max;
     let mut reader = Reader::new(answer);
     decode_response_header(&mut reader, api, version)?;
     CreateTopicsResponse::decode(&mut reader, version)

@@ -141,10 +141,8 @@ async fn prepare_deletion(
     // Record the new log start offset in the metadata first, because the offset also applies to the records in the object store. The caller
     // then advances the start of the local log, as for a topic that is not tiered.
     let led = partitions::find_leader_view(cx, named, asked.partition_index, -1).await?;
-    let (key, before) = (
-        replica.key(),
-        before.unwrap_or_else(|| led.high_watermark()),
-    );
+    let key = replica.key();
+    let before = before.unwrap_or_else(|| led.high_watermark());
     if before > led.high_watermark() {
         return Err(ErrorCode::OffsetOutOfRange);
     }

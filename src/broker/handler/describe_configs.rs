@@ -33,7 +33,8 @@ pub(crate) async fn handle<'r>(
         documentation: request.include_documentation,
     };
     let mut results = Vec::with_capacity(request.resources.len());
-    let (mut has_activity, mut has_facts) = (false, false);
+    let mut has_activity = false;
+    let mut has_facts = false;
     for resource in request.resources {
         let is_activity = resource.resource_type == ACTIVITY_RESOURCE;
         let is_facts = resource.resource_type == FACTS_RESOURCE;

@@ -132,7 +132,8 @@ async fn log_size_bytes(cx: &Context, replica: &Replica, dir: &Arc<LogDir>) -> u
         View::Followed(followed) => return followed.log.size_bytes(),
         View::Closed | View::Refused(_) => {}
     }
-    let (dir, key) = (dir.clone(), Replicas::log_key(replica.key()));
+    let dir = dir.clone();
+    let key = Replicas::log_key(replica.key());
     match dir.log(key) {
         None => 0,
         Some(state) if !state.is_dirty && state.active_base <= state.log_start => state.active_size,

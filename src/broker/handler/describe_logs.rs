@@ -172,7 +172,8 @@ fn describe_closed_log(
     image: &MetadataImage,
     replica: &Replica,
 ) -> Option<Condition> {
-    let (key, replicas) = (replica.key(), &broker.replicas);
+    let key = replica.key();
+    let replicas = &broker.replicas;
     let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
     let dir = replicas
         .home_of(replica)

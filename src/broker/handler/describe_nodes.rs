@@ -25,7 +25,8 @@ pub(crate) async fn handle(cx: &Context, request: DescribeNodesRequest) -> Descr
     if cx.forward_error.is_some() {
         return refused(ErrorCode::NotLeaderOrFollower);
     }
-    let (quorum, image) = (cx.broker.admin.quorum.metrics(), cx.broker.metadata.image());
+    let quorum = cx.broker.admin.quorum.metrics();
+    let image = cx.broker.metadata.image();
     let wanted = BTreeSet::from_iter(request.node_ids);
     let named = members::voters_and_observers(&quorum).filter(|(id, _)| wanted.contains(&id.get()));
     let nodes = named.map(|(id, _)| {

@@ -125,7 +125,8 @@ pub(crate) fn start_fetch(cx: Context, body: Body) -> Reply {
         Err(error) => return cx.close_as_malformed(error),
     };
     drop(body);
-    let (learned, follower) = (&cx.connection.learned, fetch.viewpoint.follower);
+    let learned = &cx.connection.learned;
+    let follower = fetch.viewpoint.follower;
     learned.is_follower.set(follower.is_some());
 
     let admission = if fetch.session.needs_session_cache() {

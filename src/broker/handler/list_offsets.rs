@@ -155,7 +155,8 @@ async fn find_offset(
     let wanted = OffsetSpec::from_timestamp(asked.timestamp, cx.version)
         .ok_or(ErrorCode::UnsupportedVersion)?;
     let named = TopicNameOrId::Name(topic);
-    let (index, epoch) = (asked.partition_index, asked.current_leader_epoch);
+    let index = asked.partition_index;
+    let epoch = asked.current_leader_epoch;
     if matches!(upper_bound, UpperBound::LocalLogEnd)
         && let Some((replica, followed)) =
             partitions::find_follower_replica_and_view(cx, named, index, epoch).await?
@@ -231,7 +232,8 @@ async fn look_up_in_log(
             leader_epoch,
         })
     };
-    let (key, remote) = (replica.key(), &cx.broker.remote);
+    let key = replica.key();
+    let remote = &cx.broker.remote;
     let start = remote.log_start(key, log);
     // Look up an offset's leader epoch in the local log only. If the record is only in the object store, its epoch is reported as
     // unknown, so that the request need not wait for a download.

@@ -62,7 +62,8 @@ async fn list_matching_transactions(
     cx: &Context,
     request: &ListTransactionsRequest<'_>,
 ) -> Result<Vec<Listed>, ErrorCode> {
-    let (states, ids) = (&request.state_filters, &request.producer_id_filters);
+    let states = &request.state_filters;
+    let ids = &request.producer_id_filters;
     let is_named = |state: &State| states.iter().any(|name| name == state.name());
     let pattern = request
         .transactional_id_pattern

@@ -51,7 +51,8 @@ pub(super) async fn facts_as_config_entries(
     }
     match name {
         IDENTITY => {
-            let (node, time_ms) = (cx.broker.id.get(), clock::system().as_millis());
+            let node = cx.broker.id.get();
+            let time_ms = clock::system().as_millis();
             Ok(vec![json_config_entry(name, &Identity { node, time_ms })])
         }
         MACHINE => Ok(vec![json_config_entry(name, &machine_facts(cx).await)]),
@@ -103,7 +104,8 @@ fn exposure(broker: &Broker) -> Exposure {
 
 /// Resolves the inter-broker host names of the other brokers, and returns the names that fail to resolve.
 async fn find_unresolvable_broker_hosts(broker: &Broker) -> Vec<Unresolved> {
-    let (image, mut lookups) = (broker.metadata.image(), JoinSet::new());
+    let image = broker.metadata.image();
+    let mut lookups = JoinSet::new();
     for other in image.brokers().iter().filter(|one| one.id != broker.id) {
         let mut endpoints = other.endpoints.iter();
         let Some(endpoint) =
@@ -111,7 +113,8 @@ async fn find_unresolvable_broker_hosts(broker: &Broker) -> Vec<Unresolved> {
         else {
             continue;
         };
-        let (broker, host) = (other.id.get(), endpoint.host.clone());
+        let broker = other.id.get();
+        let host = endpoint.host.clone();
         lookups.spawn(async move {
             let found = timeout(DNS_TIMEOUT, lookup_host((host.clone(), 0))).await;
             (!matches!(found, Ok(Ok(_)))).then_some(Unresolved { broker, host })

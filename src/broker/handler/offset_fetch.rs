@@ -108,7 +108,8 @@ async fn fetch_group_offsets<'r>(
     if let Err(code) = group::check_access(cx, Operation::Describe, &asked.group_id) {
         return refused(asked.group_id, code);
     }
-    let (mut allowed, mut denied) = (Vec::new(), Vec::new());
+    let mut allowed = Vec::new();
+    let mut denied = Vec::new();
     let of = asked.topics.map(|topics| {
         let mut of = Vec::new();
         for topic in topics {

@@ -576,7 +576,8 @@ fn finish_request(cx: &Context, resolved: &ResolvedRequest, wait: &PendingResult
                 .unwrap_or_else(|| partition_error_response(batch.partition, *code)),
             (Ok(replica), outcome) => match outcome_or_timeout(outcome) {
                 Ok(done) => {
-                    let (key, remote) = (replica.key(), image.remote());
+                    let key = replica.key();
+                    let remote = image.remote();
                     let start = remote.visible_start(key.topic, key.partition, done.log_start);
                     success_response(batch.partition, &done, start.get())
                 }

@@ -11,7 +11,8 @@ pub(super) fn split_unique_and_repeated<T, K: Ord>(
     for item in &items {
         *counts.entry(key(item)).or_insert(0_usize) += 1;
     }
-    let (mut single, mut repeated) = (Vec::new(), Vec::new());
+    let mut single = Vec::new();
+    let mut repeated = Vec::new();
     for item in items {
         match counts.remove(&key(&item)) {
             Some(1) => single.push(item),

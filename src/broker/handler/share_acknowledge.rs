@@ -56,10 +56,8 @@ async fn acknowledge_records(
     if request.share_session_epoch == CLOSING_EPOCH {
         session.close();
     }
-    let (mut responses, mut leaders) = (
-        Vec::<ShareAcknowledgeTopicResponse<'_>>::new(),
-        LeaderEndpoints::default(),
-    );
+    let mut responses = Vec::<ShareAcknowledgeTopicResponse<'_>>::new();
+    let mut leaders = LeaderEndpoints::default();
     for (key @ (topic_id, partition_index), outcome) in
         applied.save_and_wait(share::state_save_deadline()).await
     {

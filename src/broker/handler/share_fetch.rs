@@ -197,10 +197,8 @@ async fn deliver_records(cx: Context, started: StartedFetch, limits: FetchLimits
             Err(refusal) => (data.error_code, data.error_message) = (refusal.code, refusal.message),
         }
     }
-    let (mut responses, mut leaders) = (
-        Vec::<ShareFetchableTopicResponse<'_>>::new(),
-        LeaderEndpoints::default(),
-    );
+    let mut responses = Vec::<ShareFetchableTopicResponse<'_>>::new();
+    let mut leaders = LeaderEndpoints::default();
     for (key @ (topic_id, index), mut data) in partitions {
         let (leader_id, leader_epoch) =
             leaders.hint_at_leader(&cx, key, &[data.error_code, data.acknowledge_error_code]);

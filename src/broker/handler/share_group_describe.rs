@@ -43,7 +43,8 @@ pub(crate) async fn handle<'r>(
 async fn describe_group(cx: &Context, id: &str) -> Result<DescribedGroup<'static>, Refusal> {
     let group = share::check_group_id_and_access(cx, Operation::Describe, id)?;
     let described = share::ask_coordinator(cx, id, DescribeShare(group)).await?;
-    let (image, mut members) = (cx.broker.metadata.image(), Vec::new());
+    let image = cx.broker.metadata.image();
+    let mut members = Vec::new();
     for (id, member) in described.members {
         let mut topic_partitions = Vec::new();
         for (topic, indexes) in member.assigned {

@@ -199,7 +199,8 @@ impl TestNode {
     }
 
     async fn set_broker_state(&self, broker: i32, to: BrokerState) {
-        let (broker, image) = (to_broker_id(broker), self.broker.metadata.image());
+        let broker = to_broker_id(broker);
+        let image = self.broker.metadata.image();
         let epoch = image.brokers().find(broker).unwrap().epoch;
         let change = ChangeBroker { broker, epoch, to };
         self.broker

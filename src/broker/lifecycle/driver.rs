@@ -294,7 +294,8 @@ impl Driver {
                 self.state.send_replace(state);
             }
             Effect::Register => {
-                let (channel, mut registration) = (self.channel.clone(), self.registration.clone());
+                let channel = self.channel.clone();
+                let mut registration = self.registration.clone();
                 // Leave out the directories that have failed since the start, so that no replica is placed in them.
                 let is_online = |id: &DirectoryId| {
                     let mut dirs = self.broker.replicas.directories().iter();
@@ -311,7 +312,8 @@ impl Driver {
                     self.warn_of_unfinished_leadership_transfers();
                 }
                 let request = self.heartbeat_request(wants_fence, wants_shut_down);
-                let (channel, broker) = (self.channel.clone(), self.broker.clone());
+                let channel = self.channel.clone();
+                let broker = self.broker.clone();
                 self.call = Some(Box::pin(send_heartbeat(channel, request, broker)));
             }
         }

@@ -87,7 +87,8 @@ pub(super) fn logs_in_doubt_problem(broker: &Broker, image: &MetadataImage) -> O
 }
 
 pub(super) fn replica_problems(broker: &Broker) -> Vec<Problem> {
-    let (troubled, mut found) = (broker.troubled_replicas(), Vec::new());
+    let troubled = broker.troubled_replicas();
+    let mut found = Vec::new();
     for (code, label) in [
         (
             Code::ReplicaConflict,
@@ -166,10 +167,8 @@ pub(super) fn offline_replicas_problem(broker: &Broker, image: &MetadataImage) -
 }
 
 pub(super) fn certificate_and_descriptor_problems(broker: &Broker) -> Vec<Problem> {
-    let (limit, now_ms) = (
-        getrlimit(Resource::Nofile).current,
-        clock::wall().as_millis(),
-    );
+    let limit = getrlimit(Resource::Nofile).current;
+    let now_ms = clock::wall().as_millis();
     let descriptors = limit.and_then(|limit| descriptor_problem(open_descriptors(), limit));
     let expiring = broker
         .security

@@ -45,7 +45,9 @@ pub(super) async fn call_leader_with_retries(
     call: &Arc<Call>,
     request: &RestRequest,
 ) -> Reply {
-    let (began, mut backoff, mut unconfirmed) = (clock::mono(), RETRY_BACKOFF, None);
+    let began = clock::mono();
+    let mut backoff = RETRY_BACKOFF;
+    let mut unconfirmed = None;
     loop {
         let reply = call_leader_once(cx, origin, call, request)
             .await
@@ -74,7 +76,8 @@ async fn call_leader_once(
     call: &Arc<Call>,
     request: &RestRequest,
 ) -> Result<Reply, Refusal> {
-    let (broker, image) = (&*cx.broker, cx.broker.metadata.image());
+    let broker = &*cx.broker;
+    let image = cx.broker.metadata.image();
     check_enabled(broker, &image)?;
     if let Some(reply) = call.answer_about_server(broker.cluster_id(&image)) {
         return Ok(reply);
@@ -251,11 +254,9 @@ fn check_in_sync_with_controller(broker: &Broker) -> Result<(), Refusal> {
 }
 
 fn build_registry_request(broker: &Broker, origin: &Origin, call: &Arc<Call>) -> Request {
-    let (security, principal, address) = (
-        broker.security.clone(),
-        origin.principal.clone(),
-        origin.ip(),
-    );
+    let security = broker.security.clone();
+    let principal = origin.principal.clone();
+    let address = origin.ip();
     let sees = move |subject: &str| {
         security.access.permits(
             Caller {

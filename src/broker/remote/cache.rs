@@ -160,7 +160,8 @@ impl Cache {
         let mut later = self
             .entries
             .range_mut((Excluded(place), Included((key, lineage, Offset::MAX))));
-        let (mut view, mut is_news) = (None, true);
+        let mut view = None;
+        let mut is_news = true;
         if let Some(((.., end), entry)) = later.next().filter(|(_, it)| it.start <= offset) {
             view = entry
                 .stored
@@ -262,7 +263,8 @@ impl Cache {
             .map(|(place, it)| (it.usage, it.used_at, *place, it.bytes))
             .collect();
         yielding.sort_unstable();
-        let (mut taken, mut count) = (self.bytes(), 0);
+        let mut taken = self.bytes();
+        let mut count = 0;
         while taken > 0 && (taken + bytes > capacity || self.entries.len() - count >= CHUNKS_MAX) {
             let Some((.., freed)) = yielding.get(count) else {
                 if is_awaited {
@@ -433,7 +435,8 @@ mod tests {
     #[test]
     fn slow_readers_do_not_thrash_a_small_cache() {
         for pause in [3, 8, 45] {
-            let (mut cache, mut downloads) = (Cache::default(), 0);
+            let mut cache = Cache::default();
+            let mut downloads = 0;
             // Each of six readers reads 40 offsets, which make four chunks.
             // Each pair is a reader's next offset and the time of its next fetch.
             let mut readers = [0, 100, 200, 300, 400, 500].map(|offset| (offset, 0));

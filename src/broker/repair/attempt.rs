@@ -123,7 +123,8 @@ impl Attempt<'_> {
 
     /// Restores as much of `need` as possible from tiered storage. Returns the part of `need` that lies beyond the uploaded offsets.
     async fn repair_from_remote_log(&mut self, mut need: Need) -> Range<Offset> {
-        let (key, remote) = (self.replica.key(), &self.broker.remote);
+        let key = self.replica.key();
+        let remote = &self.broker.remote;
         let uploaded = remote
             .log(key)
             .and_then(|it| Offset::from_wire(it.end))
@@ -211,7 +212,8 @@ impl Attempt<'_> {
     }
 
     async fn skip_range_deleted_by_peer(&mut self, donor: BrokerId, need: Need) {
-        let (offsets, log_start) = (ranges::format_inclusive(&need.offsets), need.offsets.end);
+        let offsets = ranges::format_inclusive(&need.offsets);
+        let log_start = need.offsets.end;
         if self.replica.patch(need, Lent::Deleted { log_start }).await == Ok(true) {
             self.has_repaired = true;
             tracing::info!(
@@ -228,7 +230,8 @@ impl Attempt<'_> {
         let Some(condition) = self.replica.condition() else {
             return;
         };
-        let (topic, key) = (&**self.replica.topic(), self.replica.key());
+        let topic = &**self.replica.topic();
+        let key = self.replica.key();
         let partition = key.partition.get();
         for lost in self
             .broker

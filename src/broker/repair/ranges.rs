@@ -81,8 +81,10 @@ pub(super) mod tests {
     proptest! {
         #[test]
         fn intersection_and_difference_agree_with_set_membership(one in arbitrary_ranges(), two in arbitrary_ranges()) {
-            let (set, other) = (sort_and_merge(one.iter().cloned()), sort_and_merge(two.iter().cloned()));
-            let (inside, outside) = (intersection(&set, &other), difference(&set, &other));
+            let set = sort_and_merge(one.iter().cloned());
+            let other = sort_and_merge(two.iter().cloned());
+            let inside = intersection(&set, &other);
+            let outside = difference(&set, &other);
             for offset in (0..50).map(Offset::from) {
                 let count = |ranges: &[Range<Offset>]| ranges.iter().filter(|it| it.contains(&offset)).count();
                 prop_assert_eq!(count(&inside), usize::from(count(&one) > 0 && count(&two) > 0));

@@ -100,8 +100,9 @@ pub(super) mod tests {
 
     #[test]
     fn the_retry_pause_grows_until_the_missing_ranges_change() {
-        let (mut schedule, mut now, mut pauses) =
-            (RepairSchedule::default(), MonoMillis::ZERO, Vec::new());
+        let mut schedule = RepairSchedule::default();
+        let mut now = MonoMillis::ZERO;
+        let mut pauses = Vec::new();
         for failures in 0..8 {
             schedule.set_damaged_replicas(replica_with_hole(10));
             assert_eq!(schedule.start_due_attempt(now), Some((KEY, failures)));

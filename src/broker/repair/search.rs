@@ -65,7 +65,9 @@ impl MissingRangeSearch {
         if let Some(donor) = self.donors.get(self.answers.len()) {
             return Some(Step::Ask(*donor, self.rest.clone()));
         }
-        let (mut end, mut silent, mut deleter) = (self.rest.end, Vec::new(), None);
+        let mut end = self.rest.end;
+        let mut silent = Vec::new();
+        let mut deleter = None;
         for (donor, answer) in self.donors.iter().zip(self.answers.drain(..)) {
             match answer {
                 Answer::Lacks { until } => end = end.min(until),
@@ -130,7 +132,8 @@ mod tests {
     /// `script` lists the expected requests as `(broker, first offset, answer to give)`.
     fn run_scripted_search(script: &[(i32, u32, Answer)]) -> Vec<Step> {
         let mut search = MissingRangeSearch::new(range(10, 20), vec![broker_id(1), broker_id(2)]);
-        let (mut script, mut verdicts) = (script.iter(), Vec::new());
+        let mut script = script.iter();
+        let mut verdicts = Vec::new();
         while let Some(step) = search.next_step() {
             if matches!(step, Step::Ask(..)) {
                 let (donor, start, answer) = script.next().expect("one question too many");

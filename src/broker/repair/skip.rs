@@ -119,7 +119,8 @@ async fn check_no_replica_has_range(
     while let Some(step) = search.next_step() {
         match step {
             Step::Ask(donor, offsets) => {
-                let (leader_epoch, offset) = (hole.leader_epoch, offsets.start);
+                let leader_epoch = hole.leader_epoch;
+                let offset = offsets.start;
                 let need = Need {
                     leader_epoch,
                     offsets,

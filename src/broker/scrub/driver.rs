@@ -22,7 +22,8 @@ const SLEEP_MAX: Duration = Duration::from_hours(1);
 /// Runs the scrubber until the future is dropped. Its reads block, so it needs a thread of its own.
 pub async fn run(broker: Arc<Broker>, fs: Arc<dyn Fs>) {
     // Wait until the broker has applied the current metadata. Before that, a pass would find no replicas and finish at once.
-    let (version, mut applied) = (broker.metadata.load().version(), broker.applied.subscribe());
+    let version = broker.metadata.load().version();
+    let mut applied = broker.applied.subscribe();
     if applied
         .wait_for(|applied| *applied >= version)
         .await
@@ -104,7 +105,8 @@ impl<'a> Driver<'a> {
         let Some(running) = self.requested.as_mut().or(self.scheduled.as_mut()) else {
             return left;
         };
-        let (now, (then, cost)) = (clock::uptime(), self.last_step);
+        let now = clock::uptime();
+        let (then, cost) = self.last_step;
         let due = then.saturating_add(schedule::time_to_read(cost, rate.max(needed)));
         if now < due {
             return due.saturating_sub(now);

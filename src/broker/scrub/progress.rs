@@ -63,7 +63,8 @@ impl Progress {
         if crc32fast::hash(content) != u32::from_be_bytes(*crc) || reader.i32().ok()? != VERSION {
             return None;
         }
-        let (started, finished) = (reader.i64().ok()?, reader.i64().ok()?);
+        let started = reader.i64().ok()?;
+        let finished = reader.i64().ok()?;
         let topic = TopicId::new(reader.uuid().ok()?);
         let partition = PartitionIndex::from_wire(reader.i32().ok()?);
         let key = partition.map(|partition| ReplicaKey { topic, partition });

@@ -50,10 +50,8 @@ impl RequestedAcks {
     }
 
     pub(crate) fn apply(self, cx: &Context, session: &Session) -> AppliedAcks {
-        let (now, rules) = (
-            clock::mono(),
-            super::rules_of_group(&cx.broker, &session.group),
-        );
+        let now = clock::mono();
+        let rules = super::rules_of_group(&cx.broker, &session.group);
         let apply = |key, acks: Result<Acknowledgements, AckError>| -> RevisionToSave {
             let acks = acks?;
             let replica = find_readable_leader(cx, key).map_err(|missing| missing.error_code())?;

@@ -99,10 +99,8 @@ pub(super) async fn run_writer(
                     .as_ref()
                     != Some(&reason)
                 {
-                    let (group, topic) = (
-                        shortened(share_partition.group.as_str()),
-                        &**share_partition.replica.topic(),
-                    );
+                    let group = shortened(share_partition.group.as_str());
+                    let topic = &**share_partition.replica.topic();
                     tracing::warn!(
                         group,
                         topic,
@@ -135,11 +133,9 @@ async fn write_one_batch(
     share_partition: &SharePartition,
     mut letters: Vec<DeadLetters>,
 ) -> Result<DeadLetterWriteResult, String> {
-    let (broker, replica, image) = (
-        &cx.broker,
-        &share_partition.replica,
-        cx.broker.metadata.image(),
-    );
+    let broker = &cx.broker;
+    let replica = &share_partition.replica;
+    let image = cx.broker.metadata.image();
     let config = dead_letter_config(broker, &image, share_partition.group.as_str());
     // Write no letter for a record of the dead-letter topic itself. Otherwise the group would receive that letter as a new record.
     if config.topic.is_empty() || config.topic.as_str() == &**replica.topic() {
@@ -163,10 +159,8 @@ async fn write_one_batch(
         let led = partitions::await_leader_view(cx, replica, LeaderEpoch::ZERO)
             .await
             .map_err(unreadable)?;
-        let (from, end) = (
-            letters[0].offsets.start,
-            letters[letters.len() - 1].offsets.end,
-        );
+        let from = letters[0].offsets.start;
+        let end = letters[letters.len() - 1].offsets.end;
         let mut covered = log::start_offset(broker, replica, &led);
         if from >= covered {
             let wanted = log::ReadRequest {
@@ -283,7 +277,8 @@ async fn find_or_create_topic(
     if let Some(topic) = find_and_check_topic(&cx.broker.metadata.load(), config)? {
         return Ok(topic);
     }
-    let (name, mut topic) = (shortened(&config.topic), topic_with_defaults(&config.topic));
+    let name = shortened(&config.topic);
+    let mut topic = topic_with_defaults(&config.topic);
     topic.configs.push(CreatableTopicConfig {
         name: TAKES_DEAD_LETTERS.into(),
         value: Some("true".into()),
@@ -303,7 +298,8 @@ pub(super) fn find_and_check_topic(
     image: &MetadataImage,
     config: &DeadLetterConfig,
 ) -> Result<Option<Arc<TopicImage>>, String> {
-    let (name, prefix) = (shortened(&config.topic), &config.prefix);
+    let name = shortened(&config.topic);
+    let prefix = &config.prefix;
     if !config.topic.starts_with(prefix) {
         return Err(format!(
             "the name of topic {name} does not start with '{prefix}'. Change the group's errors.deadletterqueue.topic.name"
@@ -389,7 +385,8 @@ async fn produce_letter_batch(
         ConnectionContext::clone(&cx.connection),
     );
     let answer = dispatcher.ask(&request).await.unwrap_or_default();
-    let (mut reader, version) = (Reader::new(&answer), ApiKey::Produce.served().max);
+    let mut reader = Reader::new(&answer);
+    let version = ApiKey::Produce.served().max;
     let response = decode_response_header(&mut reader, ApiKey::Produce, version)
         .and_then(|_| ProduceResponse::decode(&mut reader, version));
     read(response.map_err(|error| error.to_string())?)

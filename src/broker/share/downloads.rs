@@ -33,7 +33,8 @@ pub(super) struct AwaitedDownload {
 
 /// Notes that a fetch has not found a tiered record in the cache.
 pub(super) fn note_cache_miss(broker: &Broker, group: &GroupId, key: ReplicaKey, offset: i64) {
-    let (mut waits, now) = (broker.shares.downloads.lock(), clock::mono());
+    let mut waits = broker.shares.downloads.lock();
+    let now = clock::mono();
     let key = (group.clone(), key);
     if let Some(wait) = waits.get_mut(&key)
         && wait.offset == offset

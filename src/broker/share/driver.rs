@@ -66,7 +66,8 @@ pub(super) fn spawn(cx: &Context, share_partition: Arc<SharePartition>) {
 
 impl Driver {
     async fn run(mut self) {
-        let (cx, share_partition) = (self.cx.clone(), self.share_partition.clone());
+        let cx = self.cx.clone();
+        let share_partition = self.share_partition.clone();
         let _watching = share_partition.replica.watch(share_partition.clone());
         if !self.await_topic_restore().await {
             self.refusal = Some(ErrorCode::NotLeaderOrFollower.into());
@@ -123,7 +124,8 @@ impl Driver {
     }
 
     async fn load_progress(&mut self) -> Result<LeaderEpoch, ErrorCode> {
-        let (cx, replica) = (&self.cx, &self.share_partition.replica);
+        let cx = &self.cx;
+        let replica = &self.share_partition.replica;
         let epoch = self
             .epoch_if_leader()
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -196,7 +198,8 @@ impl Driver {
                 .store(linger_end.is_some(), Ordering::SeqCst);
             let rules = super::rules_of_group(&self.cx.broker, &share_partition.group);
             share_partition.set_share_rules(rules);
-            let (mut overdue, mut dropped) = (None, Vec::new());
+            let mut overdue = None;
+            let mut dropped = Vec::new();
             let due = share_partition.update_delivery_state(|window, _| {
                 overdue = window.overdue(now);
                 window.expire(now, &rules);
@@ -252,10 +255,8 @@ impl Driver {
     }
 
     async fn load_or_save_progress(&self, state: Stored) -> Result<Stored, ErrorCode> {
-        let (group, key) = (
-            self.share_partition.group.clone(),
-            self.share_partition.replica.key(),
-        );
+        let group = self.share_partition.group.clone();
+        let key = self.share_partition.replica.key();
         store::load_or_save_at_coordinator(
             &self.cx.broker,
             StoreShare {
@@ -269,10 +270,8 @@ impl Driver {
 
     /// The partition's leader epoch, if the metadata names this broker as the leader.
     fn epoch_if_leader(&self) -> Option<LeaderEpoch> {
-        let (image, key) = (
-            self.cx.broker.metadata.load(),
-            self.share_partition.replica.key(),
-        );
+        let image = self.cx.broker.metadata.load();
+        let key = self.share_partition.replica.key();
         let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
         (partition.leader == Some(self.cx.broker.id)).then_some(partition.leader_epoch)
     }
@@ -291,11 +290,10 @@ impl Driver {
     /// Reports a failed load or save, and waits before the next attempt. Returns `false` if the node is stopping.
     async fn back_off_after_failure(&mut self, code: ErrorCode) -> bool {
         self.failure_count = self.failure_count.saturating_add(1);
-        let (group, replica) = (
-            shortened(self.share_partition.group.as_str()),
-            &self.share_partition.replica,
-        );
-        let (topic, partition) = (&**replica.topic(), replica.key().partition.get());
+        let group = shortened(self.share_partition.group.as_str());
+        let replica = &self.share_partition.replica;
+        let topic = &**replica.topic();
+        let partition = replica.key().partition.get();
         let message = format!(
             "share group {group} gets no records from {topic}-{partition}, because its progress cannot be loaded or saved ({code})"
         );

@@ -172,7 +172,8 @@ impl<'a> RecordGatherer<'a> {
 
     /// Waits for records and reserves them. May return without any, for example after `max_wait` or if every partition has an error.
     pub(crate) async fn wait_and_reserve_records(&mut self) {
-        let (start, max_wait) = (clock::mono(), self.limits.max_wait);
+        let start = clock::mono();
+        let max_wait = self.limits.max_wait;
         self.must_drain = self.session.locked_records_kind() == LockedRecordsKind::LoneRecord;
         loop {
             if self.must_drain {
@@ -342,16 +343,15 @@ impl<'a> RecordGatherer<'a> {
         led: &Led,
         rules: ShareRules,
     ) -> Result<NextCheck, ErrorCode> {
-        let (cx, limits) = (self.cx, &mut self.limits);
+        let cx = self.cx;
+        let limits = &mut self.limits;
         let log_start = log::start_offset(&cx.broker, &share_partition.replica, led);
         if from < log_start {
             let skipped = share_partition
                 .update_and_request_save(|window, _| window.follow_log_start(log_start));
             if let Some(count @ 1..) = skipped {
-                let (group, topic) = (
-                    shortened(share_partition.group.as_str()),
-                    &**share_partition.replica.topic(),
-                );
+                let group = shortened(share_partition.group.as_str());
+                let topic = &**share_partition.replica.topic();
                 tracing::warn!(
                     group,
                     topic,

@@ -33,10 +33,8 @@ pub(crate) async fn ask_leaders_for_partition_state(
     was_reset: bool,
     has_work: &dyn Fn(TopicIdPartition) -> bool,
 ) -> BTreeMap<TopicIdPartition, InspectedPartition<'static>> {
-    let (image, mut by_leader) = (
-        cx.broker.metadata.image(),
-        BTreeMap::<_, Vec<TopicIdPartition>>::new(),
-    );
+    let image = cx.broker.metadata.image();
+    let mut by_leader = BTreeMap::<_, Vec<TopicIdPartition>>::new();
     for key in keys {
         if let Some((leader, _)) = partitions::leader_hint(&image, TopicId::new(key.0), key.1) {
             by_leader.entry(leader).or_default().push(key);
@@ -114,7 +112,8 @@ pub(crate) async fn inspect_local_partitions(
     cx: &Context,
     request: &InspectSharePartitionsRequest<'_>,
 ) -> Vec<InspectedPartition<'static>> {
-    let (group, mut answers) = (GroupId::from(&*request.group_id), Vec::new());
+    let group = GroupId::from(&*request.group_id);
+    let mut answers = Vec::new();
     for wanted in &request.partitions {
         let answer = inspect_local_partition(cx, &group, wanted, request.was_reset).await;
         answers.push(answer.unwrap_or_else(|error_code| InspectedPartition {

@@ -79,10 +79,8 @@ impl FoundBatches {
     /// If a batch cannot be parsed, for example because it is too large, the list ends before that batch. If it is the very first batch,
     /// the list consists of its whole offset range instead, and the member acknowledges the missing offsets as gaps.
     pub(super) fn offset_ranges(&self) -> Vec<Extent> {
-        let (mut extents, mut budget) = (
-            Vec::with_capacity(self.batches.len()),
-            DECOMPRESSED_BYTES_MAX,
-        );
+        let mut extents = Vec::with_capacity(self.batches.len());
+        let mut budget = DECOMPRESSED_BYTES_MAX;
         for (at, batch) in self.batches.iter().enumerate() {
             if self.sparse.binary_search(&at).is_err() {
                 extents.push(batch.clone());
@@ -273,10 +271,15 @@ fn scan_batch_headers(
         Vec::new()
     };
     aborted.sort_unstable_by_key(|it| (it.producer_id, it.last_offset));
-    let (mut batches, mut bounds, mut size, mut count) = (Vec::new(), vec![0], 0, 0);
-    let (mut sparse, mut sparse_bytes) = (Vec::new(), 0);
+    let mut batches = Vec::new();
+    let mut bounds = vec![0];
+    let mut size = 0;
+    let mut count = 0;
+    let mut sparse = Vec::new();
+    let mut sparse_bytes = 0;
     log.walk_headers(&range, &mut |header| {
-        let (producer, base) = (header.producer_id(), header.base_offset());
+        let producer = header.producer_id();
+        let base = header.base_offset();
         let next_abort = aborted.get(
             aborted.partition_point(|it| (Some(it.producer_id), it.last_offset) < (producer, base)),
         );

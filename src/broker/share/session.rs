@@ -206,7 +206,8 @@ impl Session {
 
     pub(crate) fn close(&self) {
         if let Some(sessions) = self.sessions.upgrade() {
-            let (mut sessions, name) = (sessions.lock(), (self.group.clone(), self.member.clone()));
+            let mut sessions = sessions.lock();
+            let name = (self.group.clone(), self.member.clone());
             if sessions
                 .get(&name)
                 .is_some_and(|it| std::ptr::eq(Arc::as_ptr(it), self))

@@ -21,7 +21,8 @@ impl Broker {
     /// Periodically checks the share groups that this broker coordinates for pending dead letters and retry delays, and notifies the
     /// partitions' leaders. A new leader would otherwise not know of that work until a member fetches. Runs until the future is dropped.
     pub async fn attend_share_groups(self: Arc<Self>) {
-        let (mut version, mut groups) = (None, Vec::new());
+        let mut version = None;
+        let mut groups = Vec::new();
         loop {
             tokio::time::sleep(PENDING_WORK_CHECK_INTERVAL).await;
             let image = self.metadata.image();

@@ -36,7 +36,8 @@ fn admit_warning(
     share_partition: &SharePartition,
     kind: WarningKind,
 ) -> Option<(String, String)> {
-    let (mut recent, now) = (broker.shares.recent_warnings.lock(), clock::mono());
+    let mut recent = broker.shares.recent_warnings.lock();
+    let now = clock::mono();
     if recent
         .since
         .is_none_or(|since| now.since(since) >= WARNING_INTERVAL)
@@ -44,10 +45,8 @@ fn admit_warning(
         recent.since = Some(now);
         recent.logged.clear();
     }
-    let (topic, index) = (
-        share_partition.replica.topic(),
-        share_partition.replica.key().partition.get(),
-    );
+    let topic = share_partition.replica.topic();
+    let index = share_partition.replica.key().partition.get();
     let names = || {
         (
             shortened(share_partition.group.as_str()).to_owned(),

@@ -58,7 +58,8 @@ pub(super) async fn pause_marker_writes(
     running: &mut JoinSet<bool>,
 ) {
     let drained = async {
-        let (image, mut coordinators) = (broker.metadata.image(), Vec::new());
+        let image = broker.metadata.image();
+        let mut coordinators = Vec::new();
         // Wait until each transaction coordinator on this broker answers a request. By then it has loaded its log, and has queued the
         // markers that the previous coordinator left unwritten.
         for index in broker.transactions.led(&image) {

@@ -73,12 +73,14 @@ pub(super) async fn complete_transaction(
         version: job.work.version,
     };
     let all = std::mem::take(&mut job.work.partitions);
-    let (mut left, before) = (all.clone(), broker.metadata.image());
+    let mut left = all.clone();
+    let before = broker.metadata.image();
     // If a partition returns one of these errors, it needs no marker:
     // - `InvalidProducerEpoch`: a later coordinator has already completed this transaction.
     // - `PolicyViolation`: the partition is mirrored, so it has refused the transaction's records too.
     let ended = &[ErrorCode::InvalidProducerEpoch, ErrorCode::PolicyViolation];
-    let (mut backoff, mut warned) = (RESEND_BACKOFF, clock::mono());
+    let mut backoff = RESEND_BACKOFF;
+    let mut warned = clock::mono();
     let mut reporter = broker.problem_list().reporter();
     while job.is_wanted() {
         let mut failures =

@@ -93,7 +93,8 @@ impl Selection {
             bail!("no operation is given: add --operation, --producer or --consumer");
         }
         let hosts = self.hosts()?;
-        let (mut acls, mut size) = (BTreeSet::new(), 0);
+        let mut acls = BTreeSet::new();
+        let mut size = 0;
         for (resource_type, pattern_type, name) in self.resources() {
             check_name(pattern_type, name)?;
             if resource_type == ResourceType::Topic

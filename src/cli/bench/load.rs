@@ -65,8 +65,11 @@ impl Source for Load<'_> {
     }
 
     fn feed(&mut self, (): (), sender: &mut Sender) -> Result<()> {
-        let (now, mono, timestamp) = (clock::uptime(), clock::mono(), clock::wall());
-        let (mut bytes, mut last) = (0, None);
+        let now = clock::uptime();
+        let mono = clock::mono();
+        let timestamp = clock::wall();
+        let mut bytes = 0;
+        let mut last = None;
         while bytes < TURN_BYTES
             && let Some(due) = self.pace.due(self.sent, now).filter(|due| *due <= now)
         {

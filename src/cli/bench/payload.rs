@@ -93,7 +93,8 @@ mod tests {
     fn sizes_take_turns_and_only_the_own_run_reads_a_stamp() {
         let sizes = [0, STAMP_BYTES, BLOCK_BYTES + 100];
         let mut payloads = Payloads::new(Content::Random, &sizes);
-        let (run, due) = (payloads.run(), Duration::from_micros(1234));
+        let run = payloads.run();
+        let due = Duration::from_micros(1234);
         for size in sizes.repeat(3) {
             let value = payloads.next(due);
             assert_eq!(value.len(), size);

@@ -133,7 +133,8 @@ async fn of_brokers(client: &mut Client, id: Option<i32>) -> Result<(Vec<Setting
         }
         brokers.retain(|broker, _| *broker == id);
     }
-    let (mut found, mut outcome) = (BTreeMap::<Entry, Vec<i32>>::new(), Ok(()));
+    let mut found = BTreeMap::<Entry, Vec<i32>>::new();
+    let mut outcome = Ok(());
     for (id, broker) in brokers {
         let mut client = client.only(broker.address);
         match configs::entries(&mut client, Kind::Broker, &id.to_string()).await {

@@ -34,7 +34,8 @@ impl Enforcement {
     /// Asks every live node; `None` if all say that they have no authorizer.
     pub(super) async fn query(client: &mut Client) -> Result<Option<Self>> {
         let no_topics = Topics::NONE;
-        let (mut found, mut has_authorizer) = (Self::default(), false);
+        let mut found = Self::default();
+        let mut has_authorizer = false;
         for node in client.metadata(no_topics).await?.brokers.into_keys() {
             match query_node(client, node).await {
                 Ok((status, denials)) => {

@@ -174,7 +174,8 @@ async fn other_clusters(
         if let Ok(Ok(other)) = timeout(OTHERS_WITHIN, client.cluster()).await
             && other.id != view.cluster_id
         {
-            let (theirs, ours) = (printable(&other.id), printable(&view.cluster_id));
+            let theirs = printable(&other.id);
+            let ours = printable(&view.cluster_id);
             let message = format!(
                 "{address} belongs to cluster {theirs}, but another bootstrap address belongs to cluster {ours}"
             );

@@ -201,11 +201,10 @@ impl View {
     /// brokers must be live.
     pub(super) fn verdict(&self, brokers: Option<usize>) -> Verdict {
         let seen = self.seen(brokers);
-        let (seen_count, mut listing) = (seen.len(), self.reported.merged_with(seen));
-        let (mut missing, has_enough) = (
-            Vec::new(),
-            brokers.is_some_and(|it| self.live_brokers >= it),
-        );
+        let seen_count = seen.len();
+        let mut listing = self.reported.merged_with(seen);
+        let mut missing = Vec::new();
+        let has_enough = brokers.is_some_and(|it| self.live_brokers >= it);
         for (position, problem) in listing.problems.iter_mut().enumerate() {
             if has_enough && problem.known_code() == Some(Code::BrokerDown) {
                 problem.severity = Severity::Warning;

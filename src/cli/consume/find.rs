@@ -350,7 +350,8 @@ async fn scans(
     options: &Options,
     partitions: &[i32],
 ) -> Result<BTreeMap<i32, Scan>> {
-    let (topic, level) = (&options.topic, options.isolation);
+    let topic = &options.topic;
+    let level = options.isolation;
     let keys: Vec<_> = partitions
         .iter()
         .map(|index| (topic.clone(), *index))
@@ -372,7 +373,8 @@ async fn scans(
         .collect_tree();
     let scans = keys.iter().map(|key| {
         let of = |answers: &ListedOffsets| answers.get(key).copied().flatten();
-        let (start, end) = (of(&starts).unwrap_or(0), of(&ends).unwrap_or(0));
+        let start = of(&starts).unwrap_or(0);
+        let end = of(&ends).unwrap_or(0);
         let bounds = Bounds {
             start,
             end,
@@ -433,7 +435,8 @@ impl Search<'_> {
         let Some(mut range) = self.results.next_range(partition) else {
             return Ok(());
         };
-        let (mut position, mut stuck) = (range.from, None);
+        let mut position = range.from;
+        let mut stuck = None;
         while position < range.to && range.wants_fetch() {
             let (records, aborted) = match self.fetch(partition, position).await? {
                 Fetched::Records(records, aborted) => (records, aborted),
@@ -489,7 +492,8 @@ impl Search<'_> {
         range: &mut Range,
     ) -> Result<Option<i64>> {
         loop {
-            let (mut missing, mut is_late) = (None, false);
+            let mut missing = None;
+            let mut is_late = false;
             for_each_record(
                 &self.options.topic,
                 partition,
@@ -533,7 +537,8 @@ impl Search<'_> {
 
     /// Fetches the batches from `position` on.
     async fn fetch(&mut self, partition: i32, position: i64) -> Result<Fetched> {
-        let (topic, isolation) = (&self.options.topic, self.options.isolation);
+        let topic = &self.options.topic;
+        let isolation = self.options.isolation;
         let query = async |client: &Client, metadata: &Metadata| {
             let refused = |code| ClientError::Partition {
                 topic: topic.clone(),

@@ -106,7 +106,8 @@ pub(super) async fn run(
         last_loan: None,
         is_unconfirmed: false,
     };
-    let (mut signals, is_stopping) = (Stops::listen()?, Cell::new(false));
+    let mut signals = Stops::listen()?;
+    let is_stopping = Cell::new(false);
     let work = async {
         let outcome = worker.read(printer, &is_stopping).await;
         if timeout(STOP_WITHIN, worker.leave()).await.is_err() {
@@ -127,7 +128,8 @@ pub(super) async fn run(
 
 impl Worker<'_> {
     async fn read(&mut self, printer: &mut Printer, is_stopping: &Cell<bool>) -> Result<()> {
-        let (mut patience, mut wait) = (Patience::default(), Duration::ZERO);
+        let mut patience = Patience::default();
+        let mut wait = Duration::ZERO;
         let mut idleness = Idleness {
             began: Instant::now(),
             next_look: Instant::now(),
@@ -181,7 +183,8 @@ impl Worker<'_> {
         }
         let topics: Vec<_> = self.metadata.topics.keys().cloned().collect();
         self.membership.keep(&mut self.client, &topics).await?;
-        let (mut leaders, mut failure) = (BTreeMap::<i32, Vec<TopicIdPartition>>::new(), None);
+        let mut leaders = BTreeMap::<i32, Vec<TopicIdPartition>>::new();
+        let mut failure = None;
         for &id_partition in self.membership.assignment() {
             match self.leader_of(id_partition) {
                 Ok(leader) => leaders.entry(leader).or_default().push(id_partition),

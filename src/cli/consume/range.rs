@@ -58,7 +58,8 @@ impl Range {
         let start_times = query(time_of(self.start), level).await?;
         let until_times = query(self.until.and_then(time_of), level).await?;
 
-        let (mut cursors, mut bounded) = (BTreeMap::new(), Vec::new());
+        let mut cursors = BTreeMap::new();
+        let mut bounded = Vec::new();
         for key in partitions {
             let of = |answers: &ListedOffsets| answers.get(&key).copied().flatten();
             let high_watermark = of(&high_watermarks).unwrap_or_default();
@@ -103,7 +104,8 @@ impl Range {
         let Some(longest) = partitions.iter().max_by_key(|one| one.high_watermark) else {
             return Ok(Vec::new());
         };
-        let (name, end) = (&longest.name, longest.high_watermark);
+        let name = &longest.name;
+        let end = longest.high_watermark;
         let mut warnings = Vec::new();
         if let StartAt::Offset(offset) = self.start {
             if offset > end {

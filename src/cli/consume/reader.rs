@@ -400,7 +400,8 @@ impl Reader {
         if let Some(cursor) = self.current(&wanted) {
             cursor.waits_for = Some(Wait::Span);
         }
-        let (client, isolation) = (self.client.clone(), self.isolation);
+        let client = self.client.clone();
+        let isolation = self.isolation;
         self.in_flight.spawn(async move {
             let span = lookup::span(client, &wanted, isolation).await;
             Response::Span(wanted, span)

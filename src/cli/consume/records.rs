@@ -55,7 +55,8 @@ pub(super) fn for_each_record(
             Err(error) => return Err(error).context(format!("batch of {topic}-{partition}")),
         };
         let header = batch.header();
-        let (base, next) = (header.base_offset().get(), header.next_offset().get());
+        let base = header.base_offset().get();
+        let next = header.next_offset().get();
         while let Some((_, producer)) = aborted.pop_if(|(first_offset, _)| *first_offset < next) {
             aborting.insert(producer);
         }

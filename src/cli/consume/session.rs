@@ -289,7 +289,8 @@ impl Session {
 impl Session {
     fn find(&mut self) {
         if !std::mem::replace(&mut self.in_flight.find, true) {
-            let (client, group) = (self.client.clone(), self.options.group.clone());
+            let client = self.client.clone();
+            let group = self.options.group.clone();
             self.calls.spawn(calls::find(client, group));
         }
     }

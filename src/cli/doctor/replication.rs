@@ -51,7 +51,8 @@ pub(super) fn minimums<'a>(
     minimums: impl Iterator<Item = (&'a str, usize)>,
     notes: &mut Notes,
 ) {
-    let (mut unmet, mut tight) = (Vec::new(), Vec::new());
+    let mut unmet = Vec::new();
+    let mut tight = Vec::new();
     for (name, minimum) in minimums {
         let topic = metadata.topics.get(name).filter(|one| !one.is_internal);
         match topic.and_then(factor) {

@@ -219,7 +219,8 @@ impl Diagnosis {
             brokers: Vec::from_iter(brokers),
             reason,
         });
-        let (findings, not_checked): (Vec<_>, Vec<_>) = (findings.collect(), skipped.collect());
+        let findings: Vec<_> = findings.collect();
+        let not_checked: Vec<_> = skipped.collect();
         let passed = Check::ALL.into_iter().filter(|check| {
             findings.iter().all(|one| one.check != *check)
                 && not_checked.iter().all(|one| !one.checks.contains(check))
@@ -261,11 +262,13 @@ fn listed(checks: &[Check]) -> String {
 impl Report for Diagnosis {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
         for one in &self.findings {
-            let (check, place) = (one.check, on(&one.brokers));
+            let check = one.check;
+            let place = on(&one.brokers);
             writeln!(out, "problem ({check}){place}: {}", printable(&one.problem))?;
             writeln!(out, "  cure: {}", printable(&one.cure))?;
             if let Some(listed) = self.problems.iter().find(|it| it.message == one.problem) {
-                let (code, since) = (printable(&listed.code), rfc3339(listed.since_ms));
+                let code = printable(&listed.code);
+                let since = rfc3339(listed.since_ms);
                 writeln!(out, "  code: {code}, since {since}")?;
             }
             writeln!(out)?;
@@ -277,7 +280,8 @@ impl Report for Diagnosis {
             writeln!(out, "advice: {advice}")?;
         }
         for one in &self.not_checked {
-            let (checks, place) = (listed(&one.checks), on(&one.brokers));
+            let checks = listed(&one.checks);
+            let place = on(&one.brokers);
             let reason = printable(&one.reason);
             writeln!(out, "not checked ({checks}){place}: {reason}")?;
         }

@@ -49,7 +49,8 @@ impl Report for Export {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let (group, scopes) = (options.group, options.topics);
+    let group = options.group;
+    let scopes = options.topics;
     let mut client = options.reporting.connect.client()?;
     let found = share_group(&mut client, &group).await;
     let is_share = found.with_context(|| format!("group {group}"))?.is_some();

@@ -20,7 +20,8 @@ pub(super) async fn of_groups(
         let link = client.broker(broker);
         calls.spawn(async move { link?.committed(&names).await });
     }
-    let (mut committed, mut failure) = (BTreeMap::new(), None);
+    let mut committed = BTreeMap::new();
+    let mut failure = None;
     for answer in calls.join_all().await {
         match answer {
             Ok(offsets) => committed.extend(offsets),

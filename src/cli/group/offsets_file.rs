@@ -79,7 +79,9 @@ pub(super) fn parse(bytes: &[u8], group: &str) -> Result<OffsetsFile> {
         }
     }
     for row in rows {
-        let ((topic, partition), place, offset) = (&row.partition, &row.place, row.offset);
+        let (topic, partition) = &row.partition;
+        let place = &row.place;
+        let offset = row.offset;
         ensure!(
             *partition >= 0 && offset >= 0,
             "{place}: a partition or an offset cannot be negative"
@@ -116,7 +118,8 @@ fn text_rows(text: &str, remarks: &mut Vec<String>) -> Result<Vec<Row>> {
     let mut columns = None;
     let mut rows = Vec::new();
     for (line, number) in lines {
-        let (place, fields) = (format!("line {number}"), &fields(line));
+        let place = format!("line {number}");
+        let fields = &fields(line);
         let quotes = line.matches('"').count();
         ensure!(quotes.is_multiple_of(2), "{place}: a quote is not closed");
         if fields.is_empty() {
@@ -172,7 +175,9 @@ fn fields(line: &str) -> Vec<String> {
 
 /// Splits at separators outside double quotes. Inside quotes, `""` stands for one quote.
 fn split(line: &str, is_separator: impl Fn(char) -> bool) -> Vec<String> {
-    let (mut fields, mut field, mut is_quoted) = (Vec::new(), String::new(), false);
+    let mut fields = Vec::new();
+    let mut field = String::new();
+    let mut is_quoted = false;
     let mut rest = line.chars().peekable();
     while let Some(c) = rest.next() {
         match c {
@@ -203,7 +208,8 @@ impl Columns {
             let mut found = (0..)
                 .zip(&names)
                 .filter(|(_, name)| known.contains(&name.as_str()));
-            let (first, second) = (found.next(), found.next());
+            let first = found.next();
+            let second = found.next();
             ensure!(
                 second.is_none(),
                 "the header has two columns for the same field: remove one"

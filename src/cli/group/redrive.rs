@@ -284,7 +284,9 @@ impl Redrive<'_> {
     }
 
     async fn redrive_letter(&mut self, letter: Letter) -> Result<()> {
-        let (origin, offset, digest) = (letter.origin.clone(), letter.offset, letter.digest());
+        let origin = letter.origin.clone();
+        let offset = letter.offset;
+        let digest = letter.digest();
         // Anyone who can write a letter could otherwise make the operator read or write an
         // arbitrary topic.
         let is_read = self.partitions.contains_key(&(origin.0.clone(), 0));

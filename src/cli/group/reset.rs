@@ -177,7 +177,8 @@ async fn check_group(client: &mut Client, group: &str, wants_share: bool) -> Res
     let found = inspect(client, group).await;
     match found.with_context(|| format!("group {group}"))? {
         Some(found) if !found.is_idle() => {
-            let (count, state) = (found.members.len(), found.state);
+            let count = found.members.len();
+            let state = found.state;
             let members = if count == 1 { "member" } else { "members" };
             bail!(
                 "group {group} has {count} {members} and is {state}: its consumers must stop first; \

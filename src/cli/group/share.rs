@@ -75,7 +75,8 @@ impl Counts {
 impl SharePartition {
     fn of(found: &DescribeShareGroupOffsetsResponsePartition<'_>) -> Self {
         let known = |number: i64| (number >= 0 && !found.error_code.is_error()).then_some(number);
-        let (lag, lent) = (known(found.lag), known(found.lent));
+        let lag = known(found.lag);
+        let lent = known(found.lent);
         Self {
             start_offset: known(found.start_offset),
             lag,

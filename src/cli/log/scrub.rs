@@ -63,7 +63,9 @@ pub(super) async fn run(request: &Request, reporting: &Reporting) -> Result<()> 
         replica_logs::scope(&mut client, request.topic.as_ref(), request.partition).await?;
     let mut scrubbing = JoinSet::new();
     for (broker, topics) in plan(&mut client, &metadata, request).await? {
-        let (link, wait, timeout) = (client.broker(broker).ok(), request.wait, client.timeout());
+        let link = client.broker(broker).ok();
+        let wait = request.wait;
+        let timeout = client.timeout();
         scrubbing.spawn(async move {
             let outcome = scrub(link, broker, topics, wait.then_some(timeout)).await;
             Scrub::of(broker, outcome)
@@ -215,10 +217,8 @@ impl Scrubs {
             let brokers = self.brokers.iter().filter(|one| count(one) > Some(0));
             joined(&brokers.map(|one| one.broker).collect::<Vec<_>>())
         };
-        let (damaged, unread) = (
-            having(|one| one.damaged_logs),
-            having(|one| one.unread_logs),
-        );
+        let damaged = having(|one| one.damaged_logs);
+        let unread = having(|one| one.unread_logs);
         let mut problems = Vec::new();
         if !damaged.is_empty() {
             problems.push(format!(

@@ -125,7 +125,8 @@ impl Line for JournalLine {
 impl From<Entry> for JournalLine {
     fn from(entry: Entry) -> Self {
         let (Entry::Put(key, _) | Entry::Removed(key)) = &entry;
-        let (topic_id, partition) = (key.log.to_string(), key.partition);
+        let topic_id = key.log.to_string();
+        let partition = key.partition;
         let state = match entry {
             Entry::Put(_, state) => Some(state),
             Entry::Removed(_) => None,

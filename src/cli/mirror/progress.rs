@@ -24,7 +24,8 @@ pub(super) struct Lag {
 
 impl Lag {
     pub(super) fn of<'a>(partitions: impl IntoIterator<Item = &'a PartitionStatus>) -> Self {
-        let (mut records, mut ms) = (Some(0_u64), Some(0_u64));
+        let mut records = Some(0_u64);
+        let mut ms = Some(0_u64);
         for one in partitions {
             if one.state != PartitionState::Promoted {
                 records = records

@@ -120,10 +120,8 @@ impl Outcome<'_> {
     }
 
     fn write_reversed(&self, out: &mut dyn Write) -> io::Result<()> {
-        let (topics, are) = (
-            &self.receipt.topics,
-            if self.dry_run { "would be" } else { "are" },
-        );
+        let topics = &self.receipt.topics;
+        let are = if self.dry_run { "would be" } else { "are" };
         let (kept, cut): (Vec<_>, Vec<_>) = topics.iter().partition(|it| it.kept.is_some());
         if !kept.is_empty() {
             writeln!(

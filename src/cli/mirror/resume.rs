@@ -45,7 +45,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         };
         return mirror.plan(dry_run, &action).await;
     }
-    let (name, mut client) = (&mirror.name, mirror.reporting.connect.client()?);
+    let name = &mirror.name;
+    let mut client = mirror.reporting.connect.client()?;
     if !topics.is_empty() {
         let receipt = send(&mut client, name, &Order::CopyAgain { topics }).await?;
         for note in receipt.notes {

@@ -31,7 +31,8 @@ fn secret(properties: &BTreeMap<String, String>, references: &References) -> Res
     let given = |key: &str| properties.get(key).cloned();
     let settings = Lookup::new(&given);
     let protocol = protocol(&settings).map_err(Error::msg)?;
-    let (mut logins, mut token) = (Vec::new(), None);
+    let mut logins = Vec::new();
+    let mut token = None;
     let name = settings.text("sasl.mechanism");
     if protocol.has_sasl()
         && name.as_deref().and_then(Mechanism::parse) == Some(Mechanism::OAuthBearer)

@@ -40,10 +40,8 @@ struct Verification<'a> {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let (mirror, mut client) = (
-        options.mirror.name.as_str(),
-        options.mirror.reporting.connect.client()?,
-    );
+    let mirror = options.mirror.name.as_str();
+    let mut client = options.mirror.reporting.connect.client()?;
     let synced = send(&mut client, mirror, &Order::Sync).await?;
     let status = find(&mut client, mirror).await?;
     let has_hidden_topics = status.sync.hidden_topics > 0;
@@ -119,8 +117,12 @@ impl Verification<'_> {
             "the records were not compared: {}",
             status.reason.as_deref().unwrap_or_default()
         );
-        let (mut from, mut goal, mut waiting) = (0, i64::MAX, None);
-        let (mut different, mut first, mut unmatched) = (0, None, Unmatched::default());
+        let mut from = 0;
+        let mut goal = i64::MAX;
+        let mut waiting = None;
+        let mut different = 0;
+        let mut first = None;
+        let mut unmatched = Unmatched::default();
         loop {
             let order = Order::Verify {
                 topic: topic.to_owned(),

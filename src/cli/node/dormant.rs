@@ -16,7 +16,8 @@ const OBJECT_STORE_PREFIXES: [&str; 5] = [
 
 /// Why a setting that ottla supports does nothing on this node.
 pub(super) fn reason(config: &NodeConfig, name: &str) -> Option<&'static str> {
-    let (key, security) = (broker_keys::find_given(name)?.name, &config.security);
+    let key = broker_keys::find_given(name)?.name;
+    let security = &config.security;
     let scope = name
         .strip_prefix("listener.name.")
         .and_then(|rest| rest.split('.').next());

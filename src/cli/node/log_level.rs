@@ -62,7 +62,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
         brokers.retain(|node, _| *node == id);
     }
-    let (mut loggers, mut outcome) = (Vec::new(), Ok(()));
+    let mut loggers = Vec::new();
+    let mut outcome = Ok(());
     // Continue with the other nodes if one is down.
     for (node, broker) in brokers {
         match on_node(&mut client.only(broker.address), node, &options).await {

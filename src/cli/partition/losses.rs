@@ -38,7 +38,8 @@ fn common_end(one: &ReplicaLog, other: &ReplicaLog) -> Option<i64> {
     let shorter = Offset::from_wire(one.log_end_offset.min(other.log_end_offset)?)?;
     let starts = one.epochs.iter().chain(&other.epochs).map(|it| it.start);
     let ends = starts.filter(|start| *start < shorter).chain([shorter]);
-    let (one, other) = (candidate(one)?, candidate(other)?);
+    let one = candidate(one)?;
+    let other = candidate(other)?;
     if one.agrees_below(&other, Offset::ZERO.next()) == Some(false) {
         return Some(0);
     }
@@ -81,7 +82,8 @@ pub(super) fn of_election(
 
 /// Describes the records that `other` would remove from its log in order to follow `chosen`.
 fn discarded(chosen: &ReplicaLog, other: &ReplicaLog, leader: Option<i32>) -> Option<String> {
-    let (id, chosen_end) = (other.broker, chosen.log_end_offset?);
+    let id = other.broker;
+    let chosen_end = chosen.log_end_offset?;
     let Some(end) = other.log_end_offset else {
         return Some(format!(
             "the log on broker {id} could not be described ({}), and any records that only it has are lost",

@@ -200,7 +200,8 @@ impl Decoder {
         self.text_lines += 1;
         let number = self.text_lines;
         if self.decoding.format.is_none() && line.iter().any(|byte| b"{\"".contains(byte)) {
-            let (has_key, has_value) = (names_key(&line), names_value(&line));
+            let has_key = names_key(&line);
+            let has_value = names_value(&line);
             if has_key && has_value && is_record(&line) {
                 bail!(
                     "line {number} is a JSON record, but the input is read as text because of {}: {CHOICE}",
@@ -551,7 +552,8 @@ mod tests {
             };
             decode_with(decoding, &text).unwrap()
         };
-        let (as_text, as_json) = (given(Format::Text), given(Format::Json));
+        let as_text = given(Format::Text);
+        let as_json = given(Format::Json);
         assert_eq!((as_text.entries, as_text.warnings), (lines(&text), vec![]));
         assert_eq!(as_json.entries, [record("k1", "a")]);
         assert!(as_json.warnings[0].contains("`id`"));

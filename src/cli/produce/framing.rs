@@ -199,7 +199,8 @@ mod tests {
     use super::*;
 
     fn frames(text: &str) -> Result<Vec<(usize, String)>> {
-        let (mut framer, mut frames) = (Framer::default(), Vec::new());
+        let mut framer = Framer::default();
+        let mut frames = Vec::new();
         for line in text.lines() {
             framer.feed(line.as_bytes(), &mut frames)?;
         }

@@ -76,7 +76,8 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn likeness(&self) -> Likeness {
-        let (has_key, has_value) = (self.has(&KEY), self.has(&VALUE));
+        let has_key = self.has(&KEY);
+        let has_value = self.has(&VALUE);
         let is_known = self.unknown().next().is_none();
         // `{"value":21.5}` and `{"timestamp":..., "value":"open"}` are more likely measurements than records without a key.
         let mut values = self.named(&["value", "value_base64"]);

@@ -49,7 +49,8 @@ impl Source for Lines {
 
     fn feed(&mut self, chunk: Chunk, sender: &mut Sender) -> Result<()> {
         self.review(&chunk);
-        let (now, timestamp) = (clock::mono(), clock::wall());
+        let now = clock::mono();
+        let timestamp = clock::wall();
         let common: Vec<_> = self.headers.iter().map(borrowed).collect();
         for entry in &chunk.decoded.entries {
             let given = match entry {

@@ -70,7 +70,8 @@ impl<'a> Raw<'a> {
             return serde_json::from_str(self.0)
                 .map_err(|_| anyhow!("a `\\u` escape is half of a surrogate pair"));
         }
-        let (mut is_in_string, mut is_escaped) = (false, false);
+        let mut is_in_string = false;
+        let mut is_escaped = false;
         let kept = self.0.chars().filter(|&c| {
             is_in_string ^= c == '"' && !is_escaped;
             is_escaped = !is_escaped && c == '\\';

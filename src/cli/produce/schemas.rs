@@ -85,7 +85,8 @@ impl Flags {
         {
             return Ok(None);
         }
-        let (mut registry, mut encoders) = (self.location.open(connect)?, [None, None]);
+        let mut registry = self.location.open(connect)?;
+        let mut encoders = [None, None];
         for (encoder, (side, subject, id, message)) in encoders.iter_mut().zip(sides) {
             let loaded =
                 Encoder::load(&mut registry, subject.as_deref(), id, message.clone()).await;

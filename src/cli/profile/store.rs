@@ -135,7 +135,8 @@ impl Store {
 
     /// Saves a profile and its new password. A saved password that the profile no longer uses is removed.
     pub(super) fn save(&self, name: &str, text: &str, password: Option<&Secret>) -> Result<()> {
-        let (path, saved) = (self.file(name)?, self.directory.join(saved_password(name)));
+        let path = self.file(name)?;
+        let saved = self.directory.join(saved_password(name));
         if let Some(password) = password {
             private_file::write(&saved, password.expose())?;
         }

@@ -188,7 +188,8 @@ async fn report(client: &mut Client, reporting: &Reporting) -> Result<()> {
 
 impl Report for Changed {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        let (voters, leader) = (joined(&self.voters), optional(self.leader));
+        let voters = joined(&self.voters);
+        let leader = optional(self.leader);
         writeln!(
             out,
             "the voters are now {voters}, and the leader is node {leader}"

@@ -58,7 +58,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let layout = Layout::query(&mut client, &[]).await?;
     let targets = plan.targets_for(&layout.cluster_id)?;
-    let (moving, format, all) = (&options.moving, options.reporting.format(), targets.len());
+    let moving = &options.moving;
+    let format = options.reporting.format();
+    let all = targets.len();
     let mut refusals = moving.check(&layout, &targets);
     let failed = refusals.len();
     if failed > 0 {
@@ -193,7 +195,8 @@ impl Moving {
             if self.throttle.is_some() || is_any_throttled(client, &names).await? {
                 release(client, Finished::Partitions(&names)).await?;
             }
-            let (all, missed) = (targets.len(), outcomes.count(&["elsewhere", "absent"]));
+            let all = targets.len();
+            let missed = outcomes.count(&["elsewhere", "absent"]);
             if missed > 0 {
                 bail!(
                     "{missed} of {all} moves were cancelled, replaced or abandoned, or their \

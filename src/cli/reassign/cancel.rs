@@ -119,7 +119,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         let names = planned.as_ref().unwrap_or(&cancelled);
         release_plan(&mut client, names).await?;
     }
-    let (all, failed) = (outcomes.partitions.len(), outcomes.count(&["failed"]));
+    let all = outcomes.partitions.len();
+    let failed = outcomes.count(&["failed"]);
     if failed > 0 {
         bail!("{failed} of {all} moves could not be cancelled");
     }

@@ -253,7 +253,8 @@ impl Plan {
             .collect_tree();
         let mut planned = Vec::new();
         let mut shares: BTreeMap<i32, Share> = BTreeMap::new();
-        let (mut sent, mut fetched) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
+        let mut sent = BTreeMap::<_, u64>::new();
+        let mut fetched = BTreeMap::<_, u64>::new();
         for (name, now) in &layout.partitions {
             let after = wanted.get(name).copied().unwrap_or(&now.replicas);
             for (place, id) in now.replicas.iter().enumerate() {
@@ -313,11 +314,9 @@ impl Plan {
             seconds @ 120..7200 => format!("{} min", seconds / 60),
             seconds => format!("{} h", seconds / 3600),
         };
-        let (count, copied, rate) = (
-            self.moves.len(),
-            bytes(self.bytes),
-            bytes(self.bytes_per_second),
-        );
+        let count = self.moves.len();
+        let copied = bytes(self.bytes);
+        let rate = bytes(self.bytes_per_second);
         format!(
             "{count} partitions change, {copied} are copied: about {time} at {rate} a second for each broker"
         )

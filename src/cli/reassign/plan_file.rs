@@ -136,11 +136,13 @@ impl PlanFile {
         );
         let mut named = BTreeSet::new();
         for target in &plan.partitions {
-            let (topic, partition) = (&target.topic, target.partition);
+            let topic = &target.topic;
+            let partition = target.partition;
             if !named.insert((topic, partition)) {
                 bail!("it names {topic}-{partition} twice");
             }
-            let (replicas, dirs) = (target.replicas.len(), target.log_dirs.len());
+            let replicas = target.replicas.len();
+            let dirs = target.log_dirs.len();
             ensure!(
                 dirs == 0 || dirs == replicas,
                 "it has {dirs} log_dirs for the {replicas} replicas of {topic}-{partition}"

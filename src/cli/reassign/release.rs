@@ -118,7 +118,8 @@ async fn edit_settings(client: &mut Client, finished: Finished<'_>) -> Result<()
         }
     }
     let moving = moves::ongoing(client).await?.into_keys().collect_tree();
-    let (mut shortened, mut throttled) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
+    let mut shortened = BTreeMap::<_, Vec<_>>::new();
+    let mut throttled = BTreeSet::new();
     for ((topic, key), list) in throttle::lists(client).await? {
         let remainder = finished.remainder(&topic, &list, &moving);
         if !remainder.is_empty() {
@@ -158,7 +159,8 @@ async fn edit_settings(client: &mut Client, finished: Finished<'_>) -> Result<()
 
 /// Whether a list of throttled replicas names one of these partitions.
 pub(super) async fn is_any_throttled(client: &mut Client, names: &BTreeSet<Name>) -> Result<bool> {
-    let (finished, moving) = (Finished::Partitions(names), BTreeSet::new());
+    let finished = Finished::Partitions(names);
+    let moving = BTreeSet::new();
     let mut lists = throttle::lists(client).await?.into_iter();
     Ok(lists.any(|((topic, _), list)| finished.remainder(&topic, &list, &moving) != list))
 }
@@ -195,7 +197,8 @@ mod tests {
 
     #[test]
     fn a_plan_releases_only_its_own_partitions_that_have_stopped_moving() {
-        let (planned, moving) = (names(&[0, 1]), names(&[1]));
+        let planned = names(&[0, 1]);
+        let moving = names(&[1]);
         let of = |topic, list| Finished::Partitions(&planned).remainder(topic, list, &moving);
         assert_eq!(of("t", "0:1,0:2,1:1,10:1"), "1:1,10:1");
         assert_eq!(of("other", "0:1"), "0:1");
@@ -204,7 +207,8 @@ mod tests {
 
     #[test]
     fn a_decommission_releases_only_the_whole_topics_that_it_throttled() {
-        let (kept, moving) = (BTreeSet::from(["before".to_owned()]), names(&[1]));
+        let kept = BTreeSet::from(["before".to_owned()]);
+        let moving = names(&[1]);
         let finished = Finished::Departure {
             broker: 1,
             kept: &kept,

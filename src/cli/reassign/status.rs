@@ -209,7 +209,8 @@ impl Status {
             .collect_tree();
         if !brokers.is_empty() {
             let brokers: Vec<_> = brokers.into_iter().copied().collect();
-            let (count, brokers) = (waiting.count(), joined(&brokers));
+            let count = waiting.count();
+            let brokers = joined(&brokers);
             parts.push(format!(
                 "{count} wait for broker {brokers}, which is unavailable and has the only copy of their records"
             ));

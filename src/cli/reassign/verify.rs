@@ -35,7 +35,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let targets = plan.targets_for(&client.cluster().await?.id)?;
     let outcomes = outcomes(&mut client, &targets, Refusals::new()).await?;
     print(&outcomes, options.reporting.format())?;
-    let (all, done) = (outcomes.partitions.len(), outcomes.count(&["done"]));
+    let all = outcomes.partitions.len();
+    let done = outcomes.count(&["done"]);
     if done < all {
         bail!(
             "{} of {all} partitions are not where the plan says",

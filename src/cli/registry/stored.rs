@@ -128,7 +128,8 @@ impl Stored {
 
 /// Keeps short values on one line, so that a comparison by lines shows whole fields as added or removed.
 fn layout(json: &Value, depth: usize) -> String {
-    let (compact, indent) = (json.to_string(), "  ".repeat(depth));
+    let compact = json.to_string();
+    let indent = "  ".repeat(depth);
     let is_short = depth > 1 && compact.len() <= SHORT_BYTES_MAX;
     let (open, members, close): (_, Vec<_>, _) = match json {
         _ if is_short || depth > INDENTED_DEPTH_MAX || compact.len() == 2 => return compact,
@@ -200,7 +201,9 @@ impl Registry {
 
     /// The name and text of each schema that `root` needs, with dependencies first.
     pub(crate) async fn imports(&mut self, root: &Stored) -> Result<Imports> {
-        let (mut done, mut seen, mut bytes) = (Vec::new(), Vec::new(), root.schema.len());
+        let mut done = Vec::new();
+        let mut seen = Vec::new();
+        let mut bytes = root.schema.len();
         let mut path = vec![(None, Vec::from(root.references()).into_iter())];
         while let Some((import, references)) = path.last_mut() {
             let Some(reference) = references.next() else {

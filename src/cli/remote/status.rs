@@ -41,7 +41,8 @@ impl Report for Assessed {
         writeln!(out, "store           {}", printable(url))?;
         writeln!(out, "tiered records  {}", bytes(status.remote_bytes))?;
         if let Some(old) = &status.restored_from {
-            let (old, left) = (printable(old), bytes(status.inherited_bytes));
+            let old = printable(old);
+            let left = bytes(status.inherited_bytes);
             writeln!(out, "still needs     {old} ({left} left to copy)")?;
         }
         let backup = status.backup.newest.as_ref().map(|it| ago(it.moment_ms));

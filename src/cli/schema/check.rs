@@ -35,8 +35,10 @@ pub(super) struct Checked {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let (schema, name) = (options.flags.read(&options.file)?, options.file.display());
-    let (mut registry, subject) = (options.common.registry()?, &options.subject);
+    let schema = options.flags.read(&options.file)?;
+    let name = options.file.display();
+    let mut registry = options.common.registry()?;
+    let subject = &options.subject;
     registry.warn_of_doubt(&schema).await;
     let checked = check(
         &mut registry,

@@ -59,7 +59,8 @@ struct Settings<'a> {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let (mut registry, subject) = (options.common.registry()?, options.subject.as_deref());
+    let mut registry = options.common.registry()?;
+    let subject = options.subject.as_deref();
     let scope = subject
         .map(segment)
         .transpose()?

@@ -41,7 +41,8 @@ struct Deleted<'a> {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let (mut registry, subject) = (options.common.registry()?, &options.subject);
+    let mut registry = options.common.registry()?;
+    let subject = &options.subject;
     let version = match options.version {
         // After the soft deletion, another version would be the latest.
         Some(Version::Latest) => Some(

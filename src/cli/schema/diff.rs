@@ -49,7 +49,8 @@ struct Difference {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    let (mut registry, subject) = (options.common.registry()?, &options.subject);
+    let mut registry = options.common.registry()?;
+    let subject = &options.subject;
     let (new, name) = match &options.file {
         Some(path) => (options.flags.read(path)?, path.display().to_string()),
         None => (
@@ -75,7 +76,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
     };
     let old = registry.by_version(subject, from).await?;
-    let (from, to, normalize) = (old.version, new.version, options.flags.normalize);
+    let from = old.version;
+    let to = new.version;
+    let normalize = options.flags.normalize;
     let (old, before) = laid_out(&mut registry, old, normalize).await?;
     let (new, after) = laid_out(&mut registry, new, normalize)
         .await
@@ -123,19 +126,22 @@ fn marked(old: &[String], new: &[String]) -> Vec<String> {
         .zip(new)
         .take_while(|(a, b)| is_same(a, b))
         .count();
-    let (old, (head, new)) = (&old[start..], new.split_at(start));
+    let old = &old[start..];
+    let (head, new) = new.split_at(start);
     let end = old
         .iter()
         .rev()
         .zip(new.iter().rev())
         .take_while(|(a, b)| is_same(a, b))
         .count();
-    let (old, (new, tail)) = (&old[..old.len() - end], new.split_at(new.len() - end));
+    let old = &old[..old.len() - end];
+    let (new, tail) = new.split_at(new.len() - end);
     let mut lines = Vec::new();
     let mut add =
         |mark: char, part: &[String]| lines.extend(part.iter().map(|line| format!("{mark}{line}")));
     add(' ', head);
-    let (mut i, mut j) = (0, 0);
+    let mut i = 0;
+    let mut j = 0;
     if old.len().saturating_mul(new.len()) <= PAIRS_MAX {
         let mut common = vec![vec![0_u16; new.len() + 1]; old.len() + 1];
         for i in (0..old.len()).rev() {

@@ -50,7 +50,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         options.deleted,
         escaped(prefix)
     );
-    let (mut rows, mut offset) = (BTreeMap::new(), 0);
+    let mut rows = BTreeMap::new();
+    let mut offset = 0;
     let has_more = loop {
         let Value::Array(page) = registry
             .get(&format!("/schemas?{query}&offset={offset}"))

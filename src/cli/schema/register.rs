@@ -57,7 +57,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
             .dry_run
             .would(&change, options.common.reporting.format());
     }
-    let (subject, normalize) = (segment(&options.subject)?, options.flags.normalize);
+    let subject = segment(&options.subject)?;
+    let normalize = options.flags.normalize;
     let target = format!("/subjects/{subject}/versions?normalize={normalize}");
     let answer = registry.call(Method::POST, &target, Some(body)).await;
     let answer = answer.with_context(|| format!("cannot register {}", options.file.display()))?;

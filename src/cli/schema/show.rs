@@ -53,7 +53,8 @@ struct Shown<'a> {
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let mut registry = options.common.registry()?;
-    let (mut versions, mut used_by) = (Vec::new(), Vec::new());
+    let mut versions = Vec::new();
+    let mut used_by = Vec::new();
     let stored = if let Some(id) = options.id {
         let mut stored = registry.by_id(id).await?;
         if let SchemaId::Number(number) = id {

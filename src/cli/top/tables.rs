@@ -61,7 +61,8 @@ impl Report for Top {
             "OUT/S",
         ]);
         page.section(self.clients.as_deref(), clients, &[], |table, row| {
-            let (bytes_in, bytes_out) = (bytes(row.bytes_in), bytes(row.bytes_out));
+            let bytes_in = bytes(row.bytes_in);
+            let bytes_out = bytes(row.bytes_out);
             table.row([
                 &row.client_id,
                 &row.principal,

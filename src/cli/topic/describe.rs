@@ -403,7 +403,8 @@ impl TopicDescription {
             "REMOTE",
         ]);
         let Self { name, id, .. } = self;
-        let (count, factor) = (self.partition_count, self.replication_factor);
+        let count = self.partition_count;
+        let factor = self.replication_factor;
         let disk = partial(self.disk_bytes, self.unmeasured_replicas, cell_bytes);
         let remote = optional(self.remote_bytes.map(cell_bytes));
         table.row([name, id, &count, &factor, &self.internal, &disk, &remote]);

@@ -120,7 +120,8 @@ impl Report for List {
         }
         let mut table = Table::new(&["NAME", "PARTITIONS", "REPLICAS", "MESSAGES"]);
         for topic in &self.topics {
-            let (factor, messages) = (topic.replication_factor, optional(topic.messages));
+            let factor = topic.replication_factor;
+            let messages = optional(topic.messages);
             table.row([&topic.name, &topic.partitions, &factor, &messages]);
         }
         if !self.columns.messages {

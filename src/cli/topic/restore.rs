@@ -92,7 +92,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
 }
 
 async fn choose(client: &mut Client, options: &Options) -> Result<Kept> {
-    let (name, id) = (&options.name, options.id.as_deref());
+    let name = &options.name;
+    let id = options.id.as_deref();
     let mut found = kept(client, Some(std::slice::from_ref(name))).await?;
     found.retain(|kept| id.is_none_or(|id| kept.topic_id == id));
     if found.len() > 1 {

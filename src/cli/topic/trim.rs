@@ -93,7 +93,8 @@ impl Report for Trimmed {
             let deleted = cut
                 .error
                 .map_or_else(|| cut.deleted.to_string(), str::to_owned);
-            let (old, new) = (cut.previous_start_offset, cut.log_start_offset);
+            let old = cut.previous_start_offset;
+            let new = cut.log_start_offset;
             table.row([&self.topic, &cut.partition, &old, &new, &deleted]);
         }
         table.write(out)
@@ -211,7 +212,8 @@ async fn delete(client: &mut Client, topic: &str, cuts: &mut [Cut]) -> Result<Op
     )?;
     let mut refusal = None;
     for cut in cuts.iter_mut().filter(|cut| cut.deleted > 0) {
-        let (partition, start) = (cut.partition, cut.previous_start_offset);
+        let partition = cut.partition;
+        let start = cut.previous_start_offset;
         let answer = answers.get(&partition).copied();
         let answer = answer.unwrap_or(Err(ErrorCode::UnknownServerError));
         refusal = refusal.or_else(|| answer.err());

@@ -85,7 +85,8 @@ async fn list_whole(
     metadata: &Metadata,
     request: &ListTransactionsRequest<'_>,
 ) -> Result<Vec<Listed>, ClientError> {
-    let (mut all, mut is_covered) = (Vec::new(), BTreeMap::<i32, bool>::new());
+    let mut all = Vec::new();
+    let mut is_covered = BTreeMap::<i32, bool>::new();
     for (&id, broker) in &metadata.brokers {
         let mut alone = client.only(broker.address.clone());
         let before = leaders(&mut alone).await?;

@@ -90,7 +90,8 @@ impl NewPassword {
             self.dry_run.note_unvalidated();
             return Ok(());
         }
-        let (name, password) = (&self.name, self.read()?);
+        let name = &self.name;
+        let password = self.read()?;
         let is_wanted = |hash: &ScramHash| self.new_mechanism.is_none_or(|only| only == *hash);
         let unfinished = |hash: ScramHash| {
             let mechanism = hash.mechanism();
@@ -167,7 +168,8 @@ pub(crate) fn upsertion<'a>(
     hash: ScramHash,
     password: &Secret,
 ) -> AlterUserScramCredentialsRequest<'a> {
-    let (salt, iterations) = (nonce().into_bytes(), *ITERATIONS.start());
+    let salt = nonce().into_bytes();
+    let iterations = *ITERATIONS.start();
     let salted = SaltedPassword::derive(hash, password.expose().as_bytes(), &salt, iterations);
     AlterUserScramCredentialsRequest {
         deletions: Vec::new(),

@@ -239,7 +239,8 @@ impl References {
     fn encryption(&self, mut config: TlsConfig) -> Result<Encryption, SetupError> {
         let is_reference =
             |store: &Store| matches!(store, Store::Text(_, text) if self.find(text).is_some());
-        let (mut identity_parts, mut key_password) = (Vec::new(), None);
+        let mut identity_parts = Vec::new();
+        let mut key_password = None;
         if config.identity.iter().any(is_reference)
             || config.key_password.iter().any(|it| self.find(it).is_some())
         {

@@ -51,7 +51,8 @@ impl JvmOptions {
 
     /// Replaces each `${name}` with that property, as Java does in a JAAS file; `None` if one is not defined.
     pub(super) fn expand(&self, text: &str) -> Option<String> {
-        let (mut expanded, mut rest) = (String::new(), text);
+        let mut expanded = String::new();
+        let mut rest = text;
         while let Some((before, after)) = rest.split_once("${")
             && let Some((name, after)) = after.split_once('}')
         {

@@ -47,7 +47,8 @@ impl Rest<'_> {
     }
 
     fn module(&mut self) -> Option<Module> {
-        let (class, _flag) = (self.word(&[])?, self.word(&[])?);
+        let class = self.word(&[])?;
+        let _flag = self.word(&[])?;
         let mut options = Options::new();
         while !self.ends_after_blanks() && !self.0.starts_with(';') {
             let name = self.word(&[])?;
@@ -97,7 +98,8 @@ impl Rest<'_> {
             let is_word = !word.is_empty() && !word.starts_with(['\u{201c}', '\u{2018}']);
             return is_word.then(|| word.to_owned());
         };
-        let (mut text, mut rest) = (String::new(), self.0.chars());
+        let mut text = String::new();
+        let mut rest = self.0.chars();
         loop {
             text.push(match rest.next()? {
                 end if end == quote => break,

@@ -35,7 +35,8 @@ fn a_listeners_own_settings_go_before_the_general_ones() {
     let [ssl, out] = &config.security.listeners[..] else {
         panic!("two listeners");
     };
-    let (ssl_tls, out_tls) = (ssl.tls.as_ref().unwrap(), out.tls.as_ref().unwrap());
+    let ssl_tls = ssl.tls.as_ref().unwrap();
+    let out_tls = out.tls.as_ref().unwrap();
     assert_eq!(
         (ssl_tls.identity[0].to_string(), ssl_tls.client_auth),
         ("all.p12".to_owned(), ClientAuth::Required)

@@ -56,7 +56,8 @@ impl Users {
             names.push("user".to_owned());
         }
         if names.len() != passwords.len() {
-            let (names, passwords) = (names.len(), passwords.len());
+            let names = names.len();
+            let passwords = passwords.len();
             let reason = format!(
                 "needs one password for each of the {names} users in KAFKA_CLIENT_USERS, and has \
                  {passwords}: commas, semicolons and spaces separate them"

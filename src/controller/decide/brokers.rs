@@ -158,7 +158,8 @@ fn check_registration(
             });
         }
     }
-    let (level, range) = (image.feature_level(), command.feature);
+    let level = image.feature_level();
+    let range = command.feature;
     if level > 0 && !(range.min..=range.max).contains(&level) {
         return Err(RegisterError::Feature {
             level,

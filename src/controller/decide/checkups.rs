@@ -35,7 +35,8 @@ pub(super) fn handle_checkup(
         Checkup::Settings(node, ref values) => {
             let is_new =
                 image.has_node(node) && image.declared_settings().all(|it| it != (node, values));
-            let (node, values) = (node.get(), values.clone().into_iter().collect());
+            let node = node.get();
+            let values = values.clone().into_iter().collect();
             is_new.then(|| (vec![Condition::Settings { node, values }.into()], true))
         }
     };
@@ -98,7 +99,8 @@ fn set_broker_health(
     broker: &BrokerImage,
     ailment: Option<Ailment>,
 ) -> Option<(Vec<Record>, bool)> {
-    let (id, mut records) = (broker.id, Vec::new());
+    let id = broker.id;
+    let mut records = Vec::new();
     if image.ailment(id) != ailment {
         let others = image.brokers().iter().filter(|other| other.id != id);
         let (sick, well): (Vec<_>, Vec<_>) =

@@ -167,7 +167,8 @@ fn alter_resource_configs(
     }
     for (key, value) in &new {
         if value.len() > VALUE_SIZE_MAX {
-            let (key, max) = (key.clone(), VALUE_SIZE_MAX);
+            let key = key.clone();
+            let max = VALUE_SIZE_MAX;
             return Err(AlterConfigsError::ValueTooLong { key, max });
         }
     }

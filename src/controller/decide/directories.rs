@@ -100,7 +100,8 @@ impl DirectoryAssigner<'_> {
         directory: DirectoryId,
     ) {
         let id = self.broker.id;
-        let (from, to) = (Location::of(known), Location::of(directory));
+        let from = Location::of(known);
+        let to = Location::of(directory);
         let was_elsewhere =
             from == Location::Directory && known != directory && !self.broker.is_online(known);
         // Remove an out-of-sync replica from the ELRs if it was in an offline directory and is now reported elsewhere. It then has a new

@@ -112,7 +112,8 @@ impl AlterPartitionHandler<'_> {
         partition: &PartitionImage,
         wanted: &AlterPartitionOne,
     ) -> Result<(), AlterPartitionError> {
-        let (leader_epoch, partition_epoch) = (partition.leader_epoch, partition.partition_epoch);
+        let leader_epoch = partition.leader_epoch;
+        let partition_epoch = partition.partition_epoch;
         let is_ahead = wanted.leader_epoch > leader_epoch.get()
             || wanted.partition_epoch > partition_epoch.get();
         if is_ahead {

@@ -279,7 +279,8 @@ impl MirrorChangePlan<'_> {
             .by_name(&source.name)
             .ok_or(MirrorError::Outdated)?
             .clone();
-        let (id, epoch) = (topic.id(), leader_epoch_above_source_topic(source)?);
+        let id = topic.id();
+        let epoch = leader_epoch_above_source_topic(source)?;
         match (&source.first_state, self.image.mirrors().writer_of(id)) {
             (Some(_), None)
                 if self.image.is_tiered(id) && !self.image.supports(Feature::Failover) =>

@@ -537,7 +537,8 @@ impl<'a> PartitionUpdate<'a> {
                 .filter(|id| !removing.contains(id))
                 .collect()
         };
-        let (target, target_isr) = (keep(&self.replicas), keep(&self.isr));
+        let target = keep(&self.replicas);
+        let target_isr = keep(&self.isr);
         // The reassignment need not wait for an existing replica that is out of sync, for example because its broker is down or its disk is
         // full. Two reassignments could otherwise deadlock, each waiting for disk space that the other would free.
         //
@@ -581,7 +582,9 @@ impl<'a> PartitionUpdate<'a> {
                 self.elr.push(*member);
             }
         }
-        let (isr, unclean, replicas) = (&self.isr, &self.unclean, &self.replicas);
+        let isr = &self.isr;
+        let unclean = &self.unclean;
+        let replicas = &self.replicas;
         self.elr.retain(|member| {
             !isr.contains(member) && !unclean.contains(member) && replicas.contains(member)
         });

@@ -86,7 +86,8 @@ impl ReplicaPlacer {
             Vacancy::Full
         };
         let has_leaders = active(best).any(|it| it == Assignments::All);
-        let (mut full, mut cordoned_count) = (RoundRobinBrokers::default(), 0);
+        let mut full = RoundRobinBrokers::default();
+        let mut cordoned_count = 0;
         let mut racks: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         for broker in image.brokers().iter() {
             let assignments = assignments_of(broker.id);
@@ -159,7 +160,8 @@ impl ReplicaPlacer {
         if replication_factor == 0 {
             return Err(PlacementError::NotPositive);
         }
-        let (registered, cordoned) = (self.broker_count(), self.cordoned_count);
+        let registered = self.broker_count();
+        let cordoned = self.cordoned_count;
         let is_short = self.unfenced_count == 0 || replication_factor > registered - cordoned;
         if is_short && cordoned > 0 && replication_factor <= registered {
             return Err(PlacementError::Cordoned {

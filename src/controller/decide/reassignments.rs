@@ -96,7 +96,8 @@ fn reassign_partition(
     let mut update = PartitionUpdate::with_topic_settings(settings, image, topic, partition);
     if let Some(target) = &wanted.replicas {
         let target = check_replica_list(image, target, &partition.replicas)?;
-        let (from, to) = (target_replication_factor(partition), target.len());
+        let from = target_replication_factor(partition);
+        let to = target.len();
         if from != to && !allows_other_factor {
             return Err(ReassignError::OtherFactor { from, to });
         }

@@ -72,7 +72,8 @@ pub(super) fn alter_credentials(
     let mut records = Vec::new();
     let results = command.changes.iter().map(|change| {
         check_feature_level(image)?;
-        let (user, hash) = (&change.user, change.hash);
+        let user = &change.user;
+        let hash = change.hash;
         if command.is_first_administrator {
             if image.obstacle_to_administrator(user).is_some() {
                 return Ok(());

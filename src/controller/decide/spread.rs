@@ -106,7 +106,8 @@ fn plan_moves<'a>(
     if !image.supports(Feature::Reassignments) || !is_due {
         return Ok(Vec::new());
     }
-    let (mut all, mut topics) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut topics = Vec::new();
     for (number, topic) in image.topics().iter().enumerate() {
         for (index, partition) in topic.partitions() {
             let target = partition.replicas.iter().copied();
@@ -160,7 +161,8 @@ fn plan_moves<'a>(
 /// For each broker, its rack and whether it can take replicas. Includes decommissioned brokers that are already unregistered.
 fn broker_places(image: &MetadataImage, usable: &[Vacancy]) -> BTreeMap<BrokerId, Place> {
     let gone = image.leaving().map(|id| {
-        let (rack, room) = (None, Room::Leaving);
+        let rack = None;
+        let room = Room::Leaving;
         (id, Place { rack, room })
     });
     let places = image.brokers().iter().map(|broker| {

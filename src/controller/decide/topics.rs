@@ -519,7 +519,8 @@ pub(super) fn add_partitions_to_topic(
         return Err(CreatePartitionsError::Unchanged { current });
     }
     if total < current {
-        let (topic, total) = (more.topic.clone(), more.total);
+        let topic = more.topic.clone();
+        let total = more.total;
         return Err(CreatePartitionsError::Fewer {
             topic,
             current,

@@ -250,7 +250,8 @@ impl CommandEffects {
     }
 
     fn add_to_counters(&self, why: ChangeCause, counters: &Counters) {
-        let (isr, elections) = (&counters.isr, &counters.elections);
+        let isr = &counters.isr;
+        let elections = &counters.elections;
         isr.shrinks.add(self.shrunk.count());
         isr.expansions.add(self.grown.count());
         elections.clean.add(self.clean.count());
@@ -574,7 +575,8 @@ mod tests {
         let found = CommandEffects::from_records(before, &after, records, &BTreeSet::new());
         let counters = Counters::default();
         found.add_to_counters(ChangeCause::Leader, &counters);
-        let (isr, elections) = (&counters.isr, &counters.elections);
+        let isr = &counters.isr;
+        let elections = &counters.elections;
         let counts = [
             &isr.shrinks,
             &isr.expansions,

@@ -240,10 +240,8 @@ mod tests {
     #[test]
     fn the_estimate_is_never_below_the_encoded_size() {
         for record in [every_record(), security_records()].concat() {
-            let (estimated, truth) = (
-                estimated_size(&record) * 100,
-                encoded_size_of_copies(&record, 100),
-            );
+            let estimated = estimated_size(&record) * 100;
+            let truth = encoded_size_of_copies(&record, 100);
             assert!(
                 estimated + 100 >= truth,
                 "{record:?}: {estimated} for {truth}"

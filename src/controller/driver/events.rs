@@ -190,7 +190,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         if !self.is_active_controller() || self.next_expiry_check_at > clock::mono() {
             return;
         }
-        let (now, image) = (clock::mono(), self.publisher.image());
+        let now = clock::mono();
+        let image = self.publisher.image();
         let sessions = &mut self.failure_detector.sessions;
         if sessions.next_deadline(&image).is_some_and(|at| at <= now) {
             for request in &self.waiting {
@@ -234,7 +235,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     }
 
     fn handle_probe_result(&mut self, probed: ProbeResult) {
-        let (now, image) = (clock::mono(), self.publisher.image());
+        let now = clock::mono();
+        let image = self.publisher.image();
         let (admitted, gone) = self
             .failure_detector
             .handle_probe_result(now, &image, probed);
@@ -253,7 +255,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     /// Takes the registrations that conflict with a broker's live session out of `waiting`. Such a registration has to wait until a probe
     /// shows whether the broker's previous process is dead.
     pub(super) fn defer_conflicting_registrations(&mut self) {
-        let (now, image) = (clock::mono(), self.publisher.image());
+        let now = clock::mono();
+        let image = self.publisher.image();
         let waiting = std::mem::take(&mut self.waiting);
         let failure_detector = &mut self.failure_detector;
         let admitted = waiting.into_iter().filter_map(|request| {

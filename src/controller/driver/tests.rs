@@ -251,10 +251,8 @@ fn large_entries_are_refused_at_a_low_feature_level() {
 #[test]
 fn a_large_topic_can_be_created_and_restored_after_deletion() {
     run_with_driver(|world| async move {
-        let (cluster, directory) = (
-            ottla_raft::ClusterId([1; 16]),
-            ottla_raft::DirectoryId([1; 16]),
-        );
+        let cluster = ottla_raft::ClusterId([1; 16]);
+        let directory = ottla_raft::DirectoryId([1; 16]);
         let quorum = ottla_raft::RaftConfig::new(cluster, ottla_raft::NodeId(1), directory);
         world
             .fake

@@ -74,7 +74,8 @@ impl<P: Prober> FailureDetector<P> {
         self.suspected.clear();
         for broker in image.brokers().iter() {
             if !broker.is_fenced && broker.id != self.node {
-                let (broker, epoch) = (broker.id, broker.epoch);
+                let epoch = broker.epoch;
+                let broker = broker.id;
                 self.start_probing_if_fenceable(now, image, SuspectedBroker { broker, epoch });
             }
         }
@@ -193,7 +194,8 @@ impl<P: Prober> FailureDetector<P> {
         if !self.running_probes.insert(suspect) {
             return;
         }
-        let (knock, ends) = (self.prober.is_gone(endpoint), self.result_sender.clone());
+        let knock = self.prober.is_gone(endpoint);
+        let ends = self.result_sender.clone();
         tokio::spawn(async move {
             tokio::time::sleep(after).await;
             let is_gone = knock.await;

@@ -121,7 +121,8 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
         let is_committed = |batch: &mut UncommittedBatch<Contents>| {
             batch.end.is_some_and(|end| end <= high_watermark)
         };
-        let (mut last, mut contents) = (None, Vec::new());
+        let mut last = None;
+        let mut contents = Vec::new();
         while let Some(batch) = self.batches.pop_front_if(is_committed) {
             self.record_count -= batch.record_count;
             contents.extend(batch.contents);

@@ -399,7 +399,8 @@ impl Groups {
                 self.consumer_heartbeat(cx, ask, heartbeat, &mut fx)
             }
             Request::CommitOffsets(commit) => {
-                let (id, is_in_transaction) = (commit.group.clone(), commit.transaction.is_some());
+                let id = commit.group.clone();
+                let is_in_transaction = commit.transaction.is_some();
                 let answer = self.commit_offsets(cx, commit, &mut fx);
                 fx.answer(ask, Response::CommitOffsets(answer));
                 return self.track_outcomes_with(vec![(id, fx)], is_in_transaction);

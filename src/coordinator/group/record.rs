@@ -220,7 +220,8 @@ impl ConsumerCurrentValue {
     /// Removes the entries of `assigned_since` for the partitions that the member no longer owns.
     #[must_use]
     pub fn forgetting_what_is_gone(mut self) -> Self {
-        let (assigned, revoking) = (&self.assigned, &self.revoking);
+        let assigned = &self.assigned;
+        let revoking = &self.revoking;
         self.assigned_since.retain(|topic, since| {
             since.retain(|index, _| {
                 let mut held = [assigned, revoking]

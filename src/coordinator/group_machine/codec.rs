@@ -418,10 +418,8 @@ fn to_current_assignment_value(
                 .map(|one| (one.topic_id, one.partitions.as_slice())),
         )
     };
-    let (assigned, revoking) = (
-        &value.assigned_partitions,
-        &value.partitions_pending_revocation,
-    );
+    let assigned = &value.assigned_partitions;
+    let revoking = &value.partitions_pending_revocation;
     let mut assigned_since: BTreeMap<TopicId, BTreeMap<_, _>> = BTreeMap::new();
     for one in assigned.iter().chain(revoking) {
         let each = one

@@ -374,7 +374,8 @@ impl<M: Machine> Partition<M> {
         }
         self.state = match std::mem::replace(&mut self.state, State::Unloaded) {
             State::AwaitingCommit(epoch, end, mut shard) if may_serve(end, high_watermark) => {
-                let (partition, count) = (self.index.get(), shard.start(cx));
+                let partition = self.index.get();
+                let count = shard.start(cx);
                 if count > 0 {
                     tracing::info!(partition, %epoch, count, "{}: this broker is now coordinating a partition", M::SUBJECT);
                 }
@@ -391,7 +392,8 @@ impl<M: Machine> Partition<M> {
 
     /// Replays the next chunk of the log if necessary. Returns `false` if more remains to be replayed, or if this replay fails.
     fn replay_next_chunk(&mut self, now: MonoMillis, led: &Led) -> bool {
-        let (epoch, committed) = (led.state.leader_epoch, led.high_watermark());
+        let epoch = led.state.leader_epoch;
+        let committed = led.high_watermark();
         let read = match &mut self.state {
             State::Loading(_, _, shard) | State::AwaitingCommit(_, _, shard) if M::FOLLOWS_LOG => {
                 self.replay_cursor

@@ -106,7 +106,8 @@ impl Progress {
     /// Counts the offsets in `range` whose delivery state (`Fate`) satisfies `is_wanted`. Offsets below `self.start` are not counted.
     pub fn count(&self, range: Range<i64>, is_wanted: impl Fn(Fate) -> bool) -> i64 {
         let spans = self.spans.iter().map(|span| (span.end, span.fate));
-        let (mut first, mut count) = (self.start, 0);
+        let mut first = self.start;
+        let mut count = 0;
         for (end, fate) in spans.chain([(range.end, Fate::Open)]) {
             if is_wanted(fate) {
                 count += (end.min(range.end) - first.max(range.start)).max(0);

@@ -179,7 +179,9 @@ mod tests {
         /// Regression: every save of a share group's progress wrote all its offset ranges (spans), even those that had not changed.
         #[test]
         fn small_changes_to_a_large_state_round_trip_in_small_records(edits in prop::collection::vec((0..1000_usize, 0..3_i8), 100)) {
-            let (mut logged, mut failures, mut written) = (SnapshotWithDelta::default(), [1; 1000], 0);
+            let mut logged = SnapshotWithDelta::default();
+            let mut failures = [1; 1000];
+            let mut written = 0;
             for (revision, (at, value)) in (1..).zip(edits) {
                 failures[at] = value;
                 let next = state_with_failures(revision, &failures);

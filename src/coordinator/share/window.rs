@@ -165,7 +165,8 @@ impl Window {
     /// was made. After an unclean election, later offsets hold different records, which must still be delivered (invariant C6).
     pub fn new(claim: Claim, progress: &Progress, valid_end: i64) -> Self {
         let start = progress.start.min(valid_end);
-        let (mut first, mut runs) = (start, Vec::new());
+        let mut first = start;
+        let mut runs = Vec::new();
         for span in &progress.spans {
             let state = match span.fate {
                 Fate::Open => RecordState::Available,
@@ -248,12 +249,14 @@ impl Window {
         } else {
             EXTRA_RECORDS_TO_COMPLETE_BATCH_MAX
         };
-        let (mut room, mut count, mut at) =
-            (self.remaining_record_locks(rules), 0, from.max(self.start));
+        let mut room = self.remaining_record_locks(rules);
+        let mut count = 0;
+        let mut at = from.max(self.start);
         // Records that have failed repeatedly are delivered in smaller fetches. `fetch_ration` is the maximum number of records in this
         // fetch, if any, and depends on how often the fetch's first record has failed. Reserving stops at a record that needs a different
         // maximum.
-        let (mut edits, mut fetch_ration) = (Vec::new(), None);
+        let mut edits = Vec::new();
+        let mut fetch_ration = None;
         'batches: for Extent {
             offsets,
             is_deliverable,
@@ -334,7 +337,8 @@ impl Window {
         now: MonoMillis,
         rules: &ShareRules,
     ) -> Vec<Lent> {
-        let (mut lent, is_saved) = (Vec::new(), self.is_saved(reservation));
+        let mut lent = Vec::new();
+        let is_saved = self.is_saved(reservation);
         for run in &mut self.runs {
             if is_saved && run.state == RecordState::Reserved(reservation) {
                 run.state =

@@ -289,7 +289,8 @@ impl Transaction {
 
     fn end_without_epoch_bump(&self, end: &End, now: WallMillis) -> Result<Step, TxnError> {
         self.check_producer(end.producer)?;
-        let (is_commit, answer) = (end.is_commit, Answer::Producer(self.producer));
+        let is_commit = end.is_commit;
+        let answer = Answer::Producer(self.producer);
         let state = match self.state {
             State::Ongoing => State::Prepare { is_commit },
             _ if self.ended_with_commit() != Some(is_commit) => return Err(TxnError::InvalidState),

@@ -221,7 +221,8 @@ impl InitialState {
 #[test]
 fn c4_each_request_gets_the_expected_response_in_each_state() {
     use InitialState::{Completed, Empty, Ongoing, Prepared, TimedOut, Unknown};
-    let (p, other) = (producer, Producer { id: 99, epoch: 5 });
+    let p = producer;
+    let other = Producer { id: 99, epoch: 5 };
     let told = |epoch| Ok(Answer::Producer(p(epoch)));
     let verify = |producer, partition| Operation::Verify(one_partition(producer, partition));
     let missing = || Ok(Answer::Missing(one_partition(other, 1).partitions));
@@ -329,10 +330,8 @@ fn c4_each_request_gets_the_expected_response_in_each_state() {
             if has_moved {
                 world.fail_over();
             }
-            let (case, before) = (
-                format!("{from:?} {operation:?}, moved: {has_moved}"),
-                world.log.len(),
-            );
+            let case = format!("{from:?} {operation:?}, moved: {has_moved}");
+            let before = world.log.len();
             assert_eq!(world.send_and_get_response(operation), expected, "{case}");
             let written = world
                 .last_logged_state()
@@ -428,13 +427,11 @@ fn an_idle_id_expires_and_one_that_waits_for_markers_does_not() {
 
 #[test]
 fn exhausting_the_epochs_assigns_a_new_producer_id() {
-    let (last, next) = (
-        producer(LAST_EPOCH),
-        Producer {
-            id: SPARE_PID,
-            epoch: 0,
-        },
-    );
+    let last = producer(LAST_EPOCH);
+    let next = Producer {
+        id: SPARE_PID,
+        epoch: 0,
+    };
     let told = Ok(Answer::Producer(next));
 
     let mut world = TestCoordinator::with_producer_at_epoch(LAST_EPOCH);

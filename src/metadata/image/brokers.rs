@@ -209,7 +209,8 @@ impl BrokersImage {
 
     pub(super) fn remove(&mut self, id: i32, epoch: i64) -> Result<(), RecordError> {
         let broker = self.find_broker_with_epoch(id, epoch)?;
-        let (id, digest) = (broker.id, broker.digest());
+        let id = broker.id;
+        let digest = broker.digest();
         self.by_id.remove(&id);
         self.digest = self.digest.wrapping_sub(digest);
         Ok(())

@@ -165,7 +165,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         if Arc::ptr_eq(&self.chunks, &newer.chunks) {
             return changes;
         }
-        let (mut old, mut new) = (Cursor::new(&self.chunks), Cursor::new(&newer.chunks));
+        let mut old = Cursor::new(&self.chunks);
+        let mut new = Cursor::new(&newer.chunks);
         loop {
             if old.skip_shared_chunk(&mut new) {
                 continue;
@@ -302,9 +303,11 @@ mod tests {
     proptest! {
         #[test]
         fn a_cow_map_behaves_like_a_btree_map(before in arbitrary_changes(), after in arbitrary_changes(), probe in 0_u16..310) {
-            let (mut map, mut model) = (CowMap::default(), BTreeMap::new());
+            let mut map = CowMap::default();
+            let mut model = BTreeMap::new();
             apply_to_map_and_model(&mut map, &mut model, &before);
-            let (old_map, old_model) = (map.clone(), model.clone());
+            let old_map = map.clone();
+            let old_model = model.clone();
             apply_to_map_and_model(&mut map, &mut model, &after);
             prop_assert!(map.iter().eq(model.iter()));
             prop_assert!(old_map.iter().eq(old_model.iter()), "a clone changed");
@@ -316,9 +319,11 @@ mod tests {
 
         #[test]
         fn applying_the_diff_yields_the_newer_map(before in arbitrary_changes(), after in arbitrary_changes()) {
-            let (mut map, mut model) = (CowMap::default(), BTreeMap::new());
+            let mut map = CowMap::default();
+            let mut model = BTreeMap::new();
             apply_to_map_and_model(&mut map, &mut model, &before);
-            let (old, old_model) = (map.clone(), model.clone());
+            let old = map.clone();
+            let old_model = model.clone();
             apply_to_map_and_model(&mut map, &mut model, &after);
             let mut replayed = old_model;
             for change in old.diff(&map, PartialEq::eq) {

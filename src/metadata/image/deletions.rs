@@ -236,7 +236,8 @@ impl DeletionsImage {
                 topic.append_records(records);
                 deletion.append_records(topic.name(), records);
             } else if topics.by_id(deletion.id).is_none() {
-                let (id, name) = (deletion.id.to_bytes(), deletion.name.to_string());
+                let id = deletion.id.to_bytes();
+                let name = deletion.name.to_string();
                 records.push(Record::Topic { id, name });
                 deletion.append_records(&deletion.name, records);
                 let purged_at = Some(deletion.kept_until.as_millis());

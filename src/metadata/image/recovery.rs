@@ -110,7 +110,8 @@ impl MetadataImage {
             let of_topic = logs.entry(log.topic).or_default();
             of_topic.entry(log.partition.get()).or_default().push(log);
         }
-        let (mut records, none) = (Vec::new(), LogsByPartition::new());
+        let mut records = Vec::new();
+        let none = LogsByPartition::new();
         for mut record in self.to_records() {
             let mut added = Vec::new();
             if let Record::Partition {

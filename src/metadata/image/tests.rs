@@ -259,7 +259,8 @@ proptest! {
     fn every_image_keeps_the_invariants(log in arbitrary_log()) {
         let images = replay_log(&log);
         for pair in images.windows(2) {
-            let (before, after) = (&pair[0], &pair[1]);
+            let before = &pair[0];
+            let after = &pair[1];
             if after.rejected() > before.rejected() {
                 prop_assert_eq!(before.version(), after.version());
                 prop_assert!(MetadataDelta::between(before, after).is_empty());

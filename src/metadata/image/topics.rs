@@ -331,7 +331,8 @@ impl TopicsImage {
         let old = std::mem::replace(slot, new.clone());
         self.loads.add_partition(&new);
         self.loads.subtract_partition(&old);
-        let (was, is) = (old.digest(id, index), new.digest(id, index));
+        let was = old.digest(id, index);
+        let is = new.digest(id, index);
         self.digest = self.digest.wrapping_sub(was).wrapping_add(is);
         Ok(())
     }

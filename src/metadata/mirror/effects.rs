@@ -43,10 +43,8 @@ impl Mirror {
                 .map(|(entity, key, value)| ((entity, *key), *value))
                 .collect();
             for (entity, key, value) in &self.quotas {
-                let (copied, current) = (
-                    before.remove(&(entity, *key)),
-                    image.quotas().find(entity.clone(), *key),
-                );
+                let copied = before.remove(&(entity, *key));
+                let current = image.quotas().find(entity.clone(), *key);
                 if current.is_none() || ![copied, current].contains(&Some(*value)) {
                     records.push(Record::Quota {
                         entity: entity.clone(),
@@ -226,7 +224,8 @@ impl SourceTopic {
         image: &MetadataImage,
         is_standby: bool,
     ) -> Vec<String> {
-        let (local, count) = (image.topics().by_name(&self.name), self.partition_count);
+        let local = image.topics().by_name(&self.name);
+        let count = self.partition_count;
         let old = local
             .and_then(|it| image.topic_overrides(it.id()))
             .cloned()

@@ -101,7 +101,8 @@ fn a_passed_horizon_stops_the_copy_only_if_its_batch_is_newer_than_the_copy() {
 
 #[test]
 fn a_batch_vouches_only_for_its_own_transaction_and_leader() {
-    let (id, epoch) = (ProducerId::default(), LeaderEpoch::ZERO);
+    let id = ProducerId::default();
+    let epoch = LeaderEpoch::ZERO;
     let stamp = ProducerStamp {
         id,
         epoch: ProducerEpoch::ZERO,

@@ -288,7 +288,8 @@ mod tests {
 
     #[test]
     fn one_wrong_clock_holds_back_only_a_node_that_has_no_other_to_compare_with() {
-        let (calendar, wrong) = (&mut booted(0), Some((365, true)));
+        let calendar = &mut booted(0);
+        let wrong = Some((365, true));
         assert_eq!(judge(calendar, 0, 0, &[wrong, RIGHT]), Verdict::Confirmed);
         assert_eq!(judge(calendar, 1, 0, &[wrong, None]), Verdict::Disputed);
         assert_eq!(judge(calendar, 2, 0, &[]), Verdict::Disputed);

@@ -42,7 +42,8 @@ struct Leadership {
 }
 
 pub(super) async fn run(checkups: Arc<Checkups>) {
-    let (mut reporter, mut leadership) = (Reporter::new(&checkups.broker), Leadership::default());
+    let mut reporter = Reporter::new(&checkups.broker);
+    let mut leadership = Leadership::default();
     let mut pause_end = Instant::now();
     loop {
         checkups.diagnosis_due.notified().await;
@@ -55,7 +56,8 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
             reporter.replace(Vec::new());
             continue;
         };
-        let (metrics, image) = (checkups.raft.metrics(), checkups.broker.metadata.image());
+        let metrics = checkups.raft.metrics();
+        let image = checkups.broker.metadata.image();
         // A node can win the election that it has called for its successor. It must try again before the brokers' sessions end.
         if leadership.term != Some(metrics.term) {
             leadership = Leadership {
@@ -109,10 +111,12 @@ impl Leadership {
             .chain(picture.observations.keys().copied())
             .chain(picture.live.clone())
             .collect_tree();
-        let (mut histories, mut slow) = (std::mem::take(&mut self.histories), BTreeSet::new());
+        let mut histories = std::mem::take(&mut self.histories);
+        let mut slow = BTreeSet::new();
         self.sent.retain(|id, _| nodes.contains(id));
         for id in nodes {
-            let (broker, sidelined) = (image.brokers().find(id), image.ailment(id));
+            let broker = image.brokers().find(id);
+            let sidelined = image.ailment(id);
             let key = (id, broker.map(|it| it.epoch));
             let history = self.histories.entry(key).or_insert_with(|| {
                 histories
@@ -165,11 +169,9 @@ impl Leadership {
         }) {
             return;
         }
-        let (broker, command, before) = (
-            checkups.broker.clone(),
-            Command::Checkup(checkup.clone()),
-            image.ailment(id),
-        );
+        let broker = checkups.broker.clone();
+        let command = Command::Checkup(checkup.clone());
+        let before = image.ailment(id);
         let task = tokio::spawn(async move {
             // After a failure, the next diagnosis sends it again.
             drop(broker.admin.controller.submit(command).await);

@@ -181,7 +181,8 @@ impl Links {
         &mut self,
         members: impl Iterator<Item = (BrokerId, Option<BrokerEpoch>)>,
     ) {
-        let (mut before, now) = (std::mem::take(&mut self.all), self.awake);
+        let mut before = std::mem::take(&mut self.all);
+        let now = self.awake;
         for (id, epoch) in members {
             let new = || Link {
                 quorum: Calls::new(now),
@@ -309,7 +310,8 @@ impl Links {
     }
 
     pub(super) fn observations(&self) -> Observations {
-        let (now, interval) = (self.awake, self.interval());
+        let now = self.awake;
+        let interval = self.interval();
         let peers = self
             .all
             .iter()

@@ -51,9 +51,12 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
             file.save(BTreeMap::from([(KEY.to_owned(), stored)])).await;
         }
     });
-    let (mut reporter, mut compared_at) = (Reporter::new(broker), clock::mono());
+    let mut reporter = Reporter::new(broker);
+    let mut compared_at = clock::mono();
     loop {
-        let (others, now, system) = (readings(&checkups), clock::mono(), clock::system());
+        let others = readings(&checkups);
+        let now = clock::mono();
+        let system = clock::system();
         let (verdict, origin, expiry, jumps) = {
             let mut calendar = checkups.calendar();
             (
@@ -74,7 +77,8 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
         if let Some(expiry) = expiry {
             clock::confirm(expiry.saturating_add(CONFIRMED_FOR));
         }
-        let (confirmed_ms, last) = (system.as_millis(), to_store.borrow().clone());
+        let confirmed_ms = system.as_millis();
+        let last = to_store.borrow().clone();
         let is_due = last.jumps != jumps
             || Duration::from_millis(confirmed_ms.abs_diff(last.confirmed_ms)) >= STORE_EVERY;
         if is_due
@@ -99,7 +103,8 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
 
 /// The clocks of the nodes with which this one has to compare its own.
 fn readings(checkups: &Checkups) -> Vec<Option<Reading>> {
-    let (metrics, image) = (checkups.raft.metrics(), checkups.broker.metadata.image());
+    let metrics = checkups.raft.metrics();
+    let image = checkups.broker.metadata.image();
     let others = live_nodes(&metrics, &image)
         .into_iter()
         .filter(|id| *id != checkups.broker.id);

@@ -52,7 +52,8 @@ impl std::fmt::Debug for Sessions {
 impl Sessions {
     /// The token of a new session.
     pub(super) fn begin(&self, identity: Identity, passwords: Passwords) -> String {
-        let (mut all, now) = (self.lock(), clock::mono());
+        let mut all = self.lock();
+        let now = clock::mono();
         all.retain(|_, session| !session.is_over(now));
         let is_own = |session: &Session| session.identity.principal == identity.principal;
         let has_many = all.values().filter(|session| is_own(session)).count() >= OF_USER_MAX;
@@ -78,7 +79,8 @@ impl Sessions {
 
     /// `None` if there is no such session, or it has ended.
     pub(super) fn principal(&self, security: &Security, token: &str) -> Option<Arc<str>> {
-        let (mut all, now) = (self.lock(), clock::mono());
+        let mut all = self.lock();
+        let now = clock::mono();
         let session = all.get_mut(token)?;
         let principal = session.identity.principal.clone();
         if session.is_over(now) || session.passwords != security.http.users.passwords()(&principal)

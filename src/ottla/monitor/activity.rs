@@ -89,7 +89,9 @@ impl<K: Eq + Hash, T> Sampler<K, T> {
                 tokio::time::sleep(FIRST_WINDOW).await;
             }
             let readings = read().await;
-            let (now, mut all, mut rows) = (clock::mono(), Counts::new(), Vec::new());
+            let now = clock::mono();
+            let mut all = Counts::new();
+            let mut rows = Vec::new();
             for (key, counts, row) in readings {
                 if let Some(mut row) = row {
                     fill(&mut row, rates.of(now, &key, counts));
@@ -173,7 +175,8 @@ impl Monitor {
         let Some(broker) = self.broker.get() else {
             return Vec::new();
         };
-        let (image, mut readings) = (broker.metadata.image(), Vec::new());
+        let image = broker.metadata.image();
+        let mut readings = Vec::new();
         let led = |replica: &Replica| {
             let key = replica.key();
             let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
@@ -185,7 +188,8 @@ impl Monitor {
             })
         };
         let visit = |replica: &Replica, extent: &Extent, size: Option<u64>| {
-            let (key, bytes) = (replica.key(), size.unwrap_or(0));
+            let key = replica.key();
+            let bytes = size.unwrap_or(0);
             let remote = image.remote().log(key.topic, key.partition);
             let row = led(replica).map(|row| LogRow {
                 bytes,

@@ -497,10 +497,8 @@ mod tests {
                     .labels
                     .iter()
                     .map(|label| label_under(metric.names[0], label));
-                let (names, labels) = (
-                    metric.names.join("`<br>`"),
-                    labels.collect::<Vec<_>>().join(", "),
-                );
+                let names = metric.names.join("`<br>`");
+                let labels = labels.collect::<Vec<_>>().join(", ");
                 writeln!(
                     page,
                     "| `{names}` | {} | {labels} | {} |",

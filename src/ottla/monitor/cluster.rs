@@ -15,7 +15,8 @@ pub(super) fn is_controller(broker: &Broker) -> bool {
 }
 
 pub(super) fn of_node(page: &mut Page, broker: &Broker) {
-    let (quorum, image) = (broker.admin.quorum.metrics(), broker.metadata.image());
+    let quorum = broker.admin.quorum.metrics();
+    let image = broker.metadata.image();
     page.set(Metric::FeatureLevel, image.feature_level());
     if let Some(registry) = broker.registry_summary() {
         page.set(Metric::SchemaSubjects, registry.subjects);
@@ -57,7 +58,8 @@ pub(super) fn of_node(page: &mut Page, broker: &Broker) {
         let address = format!("{}:{}", Bracketed(&endpoint.host), endpoint.port);
         page.add(Metric::BrokerInfo, &[&id, &address], 1);
     }
-    let (mut offline, mut imbalanced) = (0, 0);
+    let mut offline = 0;
+    let mut imbalanced = 0;
     for (_, partition) in image.topics().iter().flat_map(|topic| topic.partitions()) {
         offline += u64::from(partition.leader.is_none());
         imbalanced += u64::from(partition.leader.as_ref() != partition.replicas.first());

@@ -66,9 +66,12 @@ fn quorum(monitor: &Monitor) -> String {
     let Some(broker) = monitor.broker.get() else {
         return NOT_JOINED.to_owned();
     };
-    let (quorum, image) = (broker.admin.quorum.metrics(), broker.metadata.image());
+    let quorum = broker.admin.quorum.metrics();
+    let image = broker.metadata.image();
     let brokers: Vec<_> = image.brokers().iter().collect();
-    let (cluster, version, digest) = (broker.cluster_id(&image), image.version().0, image.digest());
+    let cluster = broker.cluster_id(&image);
+    let version = image.version().0;
+    let digest = image.digest();
     format!(
         "cluster {cluster}, metadata version {version}, digest {digest:x}\n{quorum:#?}\n{brokers:#?}\n"
     )
@@ -105,7 +108,8 @@ fn mirrors(monitor: &Monitor) -> String {
     let Some(broker) = monitor.broker.get() else {
         return NOT_JOINED.to_owned();
     };
-    let (image, reports) = (broker.metadata.image(), monitor.mirror_reports.load());
+    let image = broker.metadata.image();
+    let reports = monitor.mirror_reports.load();
     lines(image.mirrors().iter().map(|(name, mirror)| {
         let topics = image.mirrors().topics_of(name);
         let topics = topics.map(|(id, state)| (id.to_string(), format!("{state:?}")));

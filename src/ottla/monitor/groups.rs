@@ -60,13 +60,15 @@ pub(super) fn of_partitions(page: &mut Page, groups: &[GroupLag]) {
         group, backlogs, ..
     } in groups
     {
-        let (id, mut backlogs) = (&group.listed.group, backlogs.iter());
+        let id = &group.listed.group;
+        let mut backlogs = backlogs.iter();
         for offsets in group
             .offsets
             .chunk_by(|one, next| one.0.topic == next.0.topic)
         {
             let topic = &offsets[0].0.topic;
-            let (mut offset_sum, mut lag_sum) = (0, None);
+            let mut offset_sum = 0;
+            let mut lag_sum = None;
             for ((of, offset), backlog) in offsets.iter().zip(&mut backlogs) {
                 let labels: Labels<'_> = &[id, topic, &of.partition];
                 page.add(Metric::Committed, labels, *offset);

@@ -64,10 +64,8 @@ impl Monitor {
 
     /// Ok once clients are served and every log is recovered.
     pub fn startup(&self) -> Health {
-        let (phase, total) = (
-            self.phase(),
-            self.logs_to_recover.get().copied().unwrap_or(0),
-        );
+        let phase = self.phase();
+        let total = self.logs_to_recover.get().copied().unwrap_or(0);
         let done = self
             .unrecovered()
             .map_or(0, |left| total.saturating_sub(left));

@@ -239,7 +239,8 @@ async fn fetch_backlogs(
     if leader == broker.id {
         return backlog::look_up(broker, positions).await;
     }
-    let (peer, call) = (peer_of(&broker, leader)?, encode_call(&positions));
+    let peer = peer_of(&broker, leader)?;
+    let call = encode_call(&positions);
     let answer = carriers
         .carry(&peer, CarryClass::Backlog, &call, WITHIN)
         .await;

@@ -53,7 +53,8 @@ pub(super) fn for_each_log(
     known: &ClosedSizes,
     mut visit: impl FnMut(&Replica, &Extent, Option<u64>),
 ) -> ClosedSizes {
-    let (mut sizes, image) = (ClosedSizes::new(), broker.metadata.image());
+    let mut sizes = ClosedSizes::new();
+    let image = broker.metadata.image();
     for replica in broker.replicas.all() {
         let Some(extent) = broker.replicas.extent(&replica, &image) else {
             continue;
@@ -73,7 +74,8 @@ pub(super) fn for_each_log(
                 size
             }
         };
-        let (key, remote) = (replica.key(), image.remote());
+        let key = replica.key();
+        let remote = image.remote();
         let start = remote.visible_start(key.topic, key.partition, extent.start);
         visit(&replica, &Extent { start, ..extent }, size);
     }

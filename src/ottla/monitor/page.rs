@@ -138,7 +138,8 @@ impl Page {
 
 impl Family {
     fn line(&mut self, suffix: &str, values: Labels<'_>, value: &dyn Display) -> fmt::Result {
-        let (name, text) = (self.name, &mut self.text);
+        let name = self.name;
+        let text = &mut self.text;
         let Description {
             kind, labels, help, ..
         } = self.description;

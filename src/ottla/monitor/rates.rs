@@ -72,7 +72,8 @@ mod tests {
     #[test]
     fn a_rate_forgets_a_burst_after_two_windows_and_a_long_pause_needs_a_new_reading() {
         let at = |seconds: u64| MonoMillis::from_millis(seconds * 1000);
-        let (mut rates, mut seen) = (Rates::default(), Vec::new());
+        let mut rates = Rates::default();
+        let mut seen = Vec::new();
         for second in 0..=11 {
             let counts = [if second == 0 { 0 } else { 100 }, second * 7, 0];
             seen.push(

@@ -86,7 +86,8 @@ pub(super) fn of_node(page: &mut Page, broker: &Broker) {
     count(Metric::UnderMinIsr, |one| one.against_minimum().is_lt());
     count(Metric::Reassigning, |one| one.state.is_reassigning());
 
-    let (mut by_follower, mut largest) = (BTreeMap::<_, u64>::new(), 0);
+    let mut by_follower = BTreeMap::<_, u64>::new();
+    let mut largest = 0;
     for partition in &held {
         partition.followers(broker, |follower, lag| {
             *by_follower.entry(follower).or_default() += lag;
@@ -100,7 +101,8 @@ pub(super) fn of_node(page: &mut Page, broker: &Broker) {
 }
 
 pub(super) fn of_partitions(page: &mut Page, broker: &Broker) {
-    let (image, is_controller) = (broker.metadata.image(), is_controller(broker));
+    let image = broker.metadata.image();
+    let is_controller = is_controller(broker);
     let is_mine = |one: &Partition<'_>| {
         one.state
             .leader

@@ -106,11 +106,9 @@ pub(super) fn write(
         page.add(Metric::CertificateExpiry, &[&listener], expiry);
     }
     for counts in listeners {
-        let (name, accepted, open) = (
-            &counts.listener,
-            counts.accepted.get(),
-            counts.open() as u64,
-        );
+        let name = &counts.listener;
+        let accepted = counts.accepted.get();
+        let open = counts.open() as u64;
         page.add(Metric::Connections, &[name], open);
         page.add(Metric::Accepted, &[name], accepted);
         page.add(Metric::Refused, &[name], counts.refused.get());

@@ -31,7 +31,8 @@ impl BackgroundJobs {
         tiering: ottla_tiering::Service,
     ) -> io::Result<Self> {
         let problems = broker.problem_list();
-        let (mut awaited_jobs, mut detached_jobs) = (Runner::new(problems), Runner::new(problems));
+        let mut awaited_jobs = Runner::new(problems);
+        let mut detached_jobs = Runner::new(problems);
 
         // The thread that sends transaction markers also runs the pool of connections to other brokers.
         let own = broker.clone();
@@ -45,7 +46,8 @@ impl BackgroundJobs {
 
         let own = broker.clone();
         awaited_jobs.start("repair", Needs::Timers, || run_replica_maintenance(own))?;
-        let (own, fs) = (broker.clone(), fs.clone());
+        let own = broker.clone();
+        let fs = fs.clone();
         detached_jobs.start("scrubber", Needs::Timers, async || {
             if let Err(error) = ottla_platform::process::lower_thread_priority(SCRUBBER_NICENESS) {
                 tracing::debug!(%error, "could not lower the scrubber's priority");

@@ -96,7 +96,8 @@ impl ServeBrokers for BrokerCallService {
 
 impl BrokerConnection for ConnectionFromBroker {
     fn broker(&self, body: BytesMut) -> CallAnswer {
-        let (service, registered) = (self.service.clone(), self.registered.clone());
+        let service = self.service.clone();
+        let registered = self.registered.clone();
         Box::pin(async move {
             let served = service.answer(&body).await;
             if served.broker.is_some() {
@@ -116,7 +117,8 @@ impl BrokerConnection for ConnectionFromBroker {
     }
 
     fn forward(&self, body: BytesMut) -> CallAnswer {
-        let (service, broker) = (self.service.clone(), self.broker.clone());
+        let service = self.service.clone();
+        let broker = self.broker.clone();
         let core = self.core.clone();
         Box::pin(async move {
             let call = match ForwardCall::decode(&body) {

@@ -48,7 +48,8 @@ fn resolve_host(host: &str) -> impl Iterator<Item = IpAddr> {
 }
 
 pub(super) async fn keep_rules_updated(broker: Arc<Broker>, quota: Arc<ConnectionQuota>) {
-    let (mut settings, mut versions) = (broker.live.subscribe(), broker.metadata.versions());
+    let mut settings = broker.live.subscribe();
+    let mut versions = broker.metadata.versions();
     let mut applied = None;
     loop {
         let live = settings.borrow_and_update().clone();

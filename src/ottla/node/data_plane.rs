@@ -79,8 +79,10 @@ impl DataPlane {
             &now,
             broker.metadata.image().quotas(),
         ));
-        let (own, changes) = (broker.clone(), broker.metadata.subscribe());
-        let (cleaning, connections) = (cleaner.clone(), quota.clone());
+        let own = broker.clone();
+        let changes = broker.metadata.subscribe();
+        let cleaning = cleaner.clone();
+        let connections = quota.clone();
         let follow = async move || {
             tokio::select! {
                 () = apply::run(own.clone(), changes) => {}
@@ -168,7 +170,8 @@ async fn follow_cleaner_settings(
         if !is_same_cleaner {
             // Each attempt takes the latest settings, because an operator may correct them after a failure.
             let restart = async || {
-                let (cleaner, new) = (cleaner.clone(), settings.borrow().clone());
+                let cleaner = cleaner.clone();
+                let new = settings.borrow().clone();
                 tokio::task::spawn_blocking(move || cleaner.restart(&new).map(|()| new)).await?
             };
             now = until_started(problems.reporter(), "log-cleaner", restart).await;

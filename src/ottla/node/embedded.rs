@@ -32,7 +32,8 @@ impl EmbeddedNode {
         stop_channel.owns_process = false;
         let shared = Arc::<SharedNodeState>::default();
         let thread = {
-            let (stop_channel, shared) = (stop_channel.clone(), shared.clone());
+            let stop_channel = stop_channel.clone();
+            let shared = shared.clone();
             thread::Builder::new()
                 .name(format!("node-{}", config.node_id))
                 .spawn(move || run_node(config, stop_channel, endings, &shared))?

@@ -53,7 +53,8 @@ pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), 
         .enable_time()
         .build();
     let runtime = runtime.map_err(StartError::Thread)?;
-    let ((created, is_created), weak) = (oneshot::channel(), Arc::downgrade(broker));
+    let (created, is_created) = oneshot::channel();
+    let weak = Arc::downgrade(broker);
     let run = move || {
         LocalSet::new().block_on(&runtime, async {
             let core = Core::start();
@@ -144,7 +145,8 @@ fn pending_users(
 
 fn scram_upsert_request(users: &[(String, Secret)]) -> AlterUserScramCredentialsRequest<'static> {
     let upsertion = |(user, password): &(String, Secret), hash: ScramHash| {
-        let (salt, iterations) = (nonce().into_bytes(), *ITERATIONS.start());
+        let salt = nonce().into_bytes();
+        let iterations = *ITERATIONS.start();
         let salted = SaltedPassword::derive(hash, password.expose().as_bytes(), &salt, iterations);
         ScramCredentialUpsertion {
             name: user.clone().into(),

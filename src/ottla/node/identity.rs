@@ -46,10 +46,8 @@ pub(super) fn complete_config(
         let id = if let Some(id) = stored_node_id(&config, fs) {
             id
         } else {
-            let (security, join_client) = (
-                Security::start(&config, &Publisher::default())?,
-                JoinClient::new(&config, None),
-            );
+            let security = Security::start(&config, &Publisher::default())?;
+            let join_client = JoinClient::new(&config, None);
             let id = names::run_unless_stopped(
                 stop_channel,
                 join_client.request_node_id(&security.to_quorum),
@@ -132,7 +130,8 @@ pub(super) fn bind_quorum_listener(
     let Some((host, port)) = config.quorum_address() else {
         return Ok(None);
     };
-    let (membership, given) = (&config.membership, format_address(host, port));
+    let membership = &config.membership;
+    let given = format_address(host, port);
     let (name, setting) = match &config.quorum_listener {
         Some(listener) if membership.listen.is_none() => {
             (listener.name.as_str(), format!("listeners={listener}"))

@@ -47,7 +47,8 @@ pub(super) async fn run(
     sizes: watch::Sender<Option<LogSizes>>,
 ) {
     loop {
-        let (quorum, image) = (raft.metrics(), metadata.image());
+        let quorum = raft.metrics();
+        let image = metadata.image();
         let is_needed = quorum.leader == Some(quorum.node) && spreads_replicas(&settings, &image);
         let measured = if is_needed {
             let warn = |error: &MeasureError| {
@@ -114,10 +115,8 @@ fn merge_reported_sizes(
 }
 
 async fn describe_log_dirs(endpoint: &EndpointRecord, peers: &dyn Peers) -> Result<Bytes, String> {
-    let (request, version) = (
-        DescribeLogDirsRequest { topics: None },
-        LOG_DIRS_API.served().max,
-    );
+    let request = DescribeLogDirsRequest { topics: None };
+    let version = LOG_DIRS_API.served().max;
     let encode = move |correlation_id| {
         let header = RequestHeader {
             api: LOG_DIRS_API,

@@ -82,10 +82,8 @@ fn find_similar_data_dir(
     dir: &Path,
     first_missing: &Path,
 ) -> Option<PathBuf> {
-    let (name, rest) = (
-        first_missing.file_name()?.to_str()?,
-        dir.strip_prefix(first_missing).ok()?,
-    );
+    let name = first_missing.file_name()?.to_str()?;
+    let rest = dir.strip_prefix(first_missing).ok()?;
     let entries = fs.list(&first_missing.with_file_name(".")).ok()?;
     let near = entries
         .iter()
@@ -106,7 +104,8 @@ fn names_differ_by_typo(one: &str, other: &str) -> bool {
             .map(Into::into)
             .collect()
     };
-    let (one, other) = (words(one), words(other));
+    let one = words(one);
+    let other = words(other);
     let mut differing = one.iter().zip(&other).filter(|(one, other)| one != other);
     one.len() == other.len()
         && differing
@@ -117,7 +116,8 @@ fn names_differ_by_typo(one: &str, other: &str) -> bool {
 
 fn words_differ_by_typo(one: &[u8], other: &[u8]) -> bool {
     let same = one.iter().zip(other).take_while(|(a, b)| a == b).count();
-    let (a, b) = (&one[same..], &other[same..]);
+    let a = &one[same..];
+    let b = &other[same..];
     let is_letters = a
         .first()
         .into_iter()

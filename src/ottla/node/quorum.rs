@@ -223,7 +223,8 @@ impl QuorumThread {
             self.handles.incarnation,
             process,
         );
-        let (running, stop_channel) = (checkups.clone().run(), self.stop_channel.clone());
+        let running = checkups.clone().run();
+        let stop_channel = self.stop_channel.clone();
         task::spawn_on(&self.runtime, async move {
             stop_channel.request_stop(Ending::Fatal(running.await));
         });
@@ -418,7 +419,8 @@ async fn start_member(
     });
     let node = quorum.node;
     let machine = MetadataMachine::new(publisher.clone(), on_fatal);
-    let (lowered, mirror_writes) = (machine.lowered(), machine.mirror_writes());
+    let lowered = machine.lowered();
+    let mirror_writes = machine.mirror_writes();
     let secret_eraser = ObsoleteSecretEraser {
         disk: quorum.disk.clone(),
         dir: quorum.log_dir.clone(),

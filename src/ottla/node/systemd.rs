@@ -93,7 +93,8 @@ fn notify(state: &str) {
 }
 
 fn report_status_until_dropped(monitor: &Monitor, dropped: &Receiver<()>) {
-    let (mut shown, mut started_by) = (String::new(), Some(clock::uptime() + REPORT_READY_AFTER));
+    let mut shown = String::new();
+    let mut started_by = Some(clock::uptime() + REPORT_READY_AFTER);
     while dropped.recv_timeout(STATUS_UPDATE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         let status = monitor.readiness().status;
         if status != shown {

@@ -42,7 +42,8 @@ pub(crate) fn prepare(
             .with_id(id)
             .map_err(|error| StartError::Config(Box::new(error)))?;
     }
-    let (config, fs) = (&request.config, disks.raft.clone());
+    let config = &request.config;
+    let fs = disks.raft.clone();
     let stopped_node = StoppedNode::open(config, disks)?;
     let (remains, old) = read(&stopped_node, disks)?;
     let mut report = RecoveryReport {
@@ -105,7 +106,8 @@ pub(crate) fn prepare(
         .extend(obstacles.iter().map(|obstacle| format!("{obstacle}.")));
     report.plan = Some(plan);
 
-    let (state, node) = (snapshot::encode(&new)?, config.node_id);
+    let state = snapshot::encode(&new)?;
+    let node = config.node_id;
     let listed = config.peers.iter().find(|peer| peer.id == Some(node));
     let stored = || Some(remains.members.get(&node_id(node))?.address.clone());
     let address = listed
@@ -137,7 +139,8 @@ fn read(
     stopped_node: &StoppedNode,
     disks: &Disks,
 ) -> Result<(Remains, Arc<MetadataImage>), RecoveryError> {
-    let (publisher, failure) = (Publisher::default(), Arc::new(OnceLock::new()));
+    let publisher = Publisher::default();
+    let failure = Arc::new(OnceLock::new());
     let noted = failure.clone();
     let mut machine = MetadataMachine::new(
         publisher.clone(),

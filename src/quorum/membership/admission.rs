@@ -81,7 +81,8 @@ impl MembershipManager {
 
     /// Checks the joining node, stores its record, and queues it to be added unless it is a member.
     async fn admit_node(&self, joining_node: JoiningNode) -> Result<(), Outcome> {
-        let (id, node) = (joining_node.node, node_id(joining_node.node));
+        let id = joining_node.node;
+        let node = node_id(joining_node.node);
         if Some(joining_node.quorum) != self.peer_poller.listener_state.hello().quorum_id() {
             return Err(Outcome::Wait("it belongs to another cluster".to_owned()));
         }
@@ -156,11 +157,9 @@ impl MembershipManager {
         joining_node: &JoiningNode,
         others: Vec<String>,
     ) -> Result<(), Outcome> {
-        let (id, address, me) = (
-            joining_node.node,
-            &joining_node.address,
-            self.peer_poller.listener_state.hello(),
-        );
+        let id = joining_node.node;
+        let address = &joining_node.address;
+        let me = self.peer_poller.listener_state.hello();
         let call_hello = |address: &String| {
             self.peer_poller
                 .connections

@@ -77,7 +77,8 @@ impl NodeRegistry {
         metrics: &Metrics,
         seating: &mut Seating,
     ) -> Option<BrokerId> {
-        let (image, mut gone) = (self.metadata.load(), None);
+        let image = self.metadata.load();
+        let mut gone = None;
         for (id, record) in image.nodes() {
             let node = node_id(id);
             let is_needed = image.brokers().find(id).is_some()

@@ -10,7 +10,8 @@ use crate::state::{Stored, Version};
 
 impl Case<'_> {
     pub(super) fn delete_subject(&self) -> Result<Decision> {
-        let (subject, is_permanent) = (self.subject(), self.query().flag("permanent"));
+        let subject = self.subject();
+        let is_permanent = self.query().flag("permanent");
         let last = self
             .versions(true)
             .next_back()
@@ -40,7 +41,8 @@ impl Case<'_> {
     pub(super) fn delete_version(&self, selector: VersionSelector) -> Result<Decision> {
         let is_permanent = self.query().flag("permanent");
         let version = self.find(selector, true)?;
-        let (subject, number) = (self.subject(), version.number);
+        let subject = self.subject();
+        let number = version.number;
         match (is_permanent, version.is_deleted) {
             (true, false) => {
                 return Err(Code::VersionNotDeleted.because(format!(
@@ -90,7 +92,8 @@ impl Case<'_> {
         };
         let mut entries = Vec::new();
         for version in doomed {
-            let (id, number) = (version.schema.id, version.number);
+            let id = version.schema.id;
+            let number = version.number;
             // Records of a softly deleted schema can be read only as long as its references exist.
             if let Some(it) = self
                 .registry

@@ -222,10 +222,8 @@ impl<'a> Case<'a> {
                  import beside the existing schemas.",
             ));
         }
-        let (mut value, mut echo) = (
-            self.own_setting(kind).cloned().unwrap_or_else(|| json!({})),
-            json!({}),
-        );
+        let mut value = self.own_setting(kind).cloned().unwrap_or_else(|| json!({}));
+        let mut echo = json!({});
         // Karapace needs a level in every value. A subject's cannot get one, because it would stop following the registry's.
         if kind == Setting::Config && self.call.subject.is_none() {
             value[LEVEL] = self.level().into();

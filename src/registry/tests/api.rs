@@ -257,10 +257,8 @@ fn modes_limit_changes_and_an_import_keeps_ids() {
 
 #[test]
 fn a_new_version_keeps_the_rules_and_normalization_ignores_the_order_of_keys() {
-    let (mut world, rules) = (
-        World::new(),
-        json!({ "domainRules": [{ "name": "encrypt", "kind": "TRANSFORM", "mode": "WRITE", "disabled": false }] }),
-    );
+    let mut world = World::new();
+    let rules = json!({ "domainRules": [{ "name": "encrypt", "kind": "TRANSFORM", "mode": "WRITE", "disabled": false }] });
     world.register(
         "a",
         &with(

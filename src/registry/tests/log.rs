@@ -103,7 +103,8 @@ fn g2_ids_jump_once_after_a_fork_and_two_forks_differ() {
         epochs::after_import(0),
         epochs::above_source(0).unwrap(),
     ] {
-        let (mut one, mut later) = (old.reloaded(epoch), old.reloaded(epoch));
+        let mut one = old.reloaded(epoch);
+        let mut later = old.reloaded(epoch);
         // A change that needs no id must not hide the fork.
         one.call("PUT /config", &json!({ "compatibility": "NONE" }));
         assert_eq!(

@@ -35,7 +35,8 @@ impl Cloud {
 
     /// Writes, reads, lists and deletes an object. A store may refuse the deletion, because a retention policy protects new objects.
     pub async fn probe(&self) -> Result<()> {
-        let (mut attempts, mut names) = (Attempts::default(), Vec::new());
+        let mut attempts = Attempts::default();
+        let mut names = Vec::new();
         while let Err(error) = self.probe_once(&mut names).await {
             attempts.failed(self, error).await?;
         }

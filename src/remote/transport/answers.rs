@@ -15,7 +15,8 @@ fn elements<'a>(xml: &'a str, names: &[&str]) -> Option<Vec<(Range<usize>, &'a s
     // The reader's positions do not count a byte-order mark, which Azure sends.
     let unmarked = xml.trim_start_matches('\u{feff}');
     let at = |position: u64| Some(usize::try_from(position).ok()? + xml.len() - unmarked.len());
-    let (mut reader, mut found) = (Reader::from_str(unmarked), Vec::new());
+    let mut reader = Reader::from_str(unmarked);
+    let mut found = Vec::new();
     loop {
         let start = at(reader.buffer_position())?;
         match reader.read_event().ok()? {
@@ -45,7 +46,8 @@ pub(super) fn without_odd_keys(listing: &str) -> Option<String> {
         listing,
         &["Contents", "CommonPrefixes", "Blob", "BlobPrefix"],
     )?;
-    let (mut kept, mut from) = (String::new(), 0);
+    let mut kept = String::new();
+    let mut from = 0;
     for (place, entry) in entries {
         if Path::parse(text(entry, &["Key", "Prefix", "Name"])?).is_err() {
             kept.push_str(listing.get(from..place.start)?);

@@ -88,7 +88,8 @@ pub(super) fn sending(
     inactivity_timeout: Duration,
     stretch: &TimeoutStretch,
 ) -> (reqwest::Body, impl Future<Output = ()>) {
-    let (left, taken) = (body.content_length(), Arc::new(Notify::new()));
+    let left = body.content_length();
+    let taken = Arc::new(Notify::new());
     let buffered = u32::try_from(left)
         .unwrap_or(u32::MAX)
         .min(BUFFERED_BYTES_MAX);
@@ -102,7 +103,8 @@ pub(super) fn sending(
         taken: taken.clone(),
     };
     let silent = async move {
-        let (began, mut within) = (Instant::now(), inactivity_timeout);
+        let began = Instant::now();
+        let mut within = inactivity_timeout;
         while timeout(within, taken.notified()).await.is_ok() {
             within = extended.saturating_add(2 * began.elapsed());
         }

@@ -163,10 +163,8 @@ impl ReplicaFacts {
     /// - R1: the high watermark is within the log.
     /// - R5: the log has no leader epoch newer than the one in the metadata.
     pub(crate) fn check_invariants(&self) -> Result<(), InvariantViolation> {
-        let (bounds, (epoch, high_watermark)) = (
-            self.bounds,
-            self.role_state.epoch_and_high_watermark().unzip(),
-        );
+        let bounds = self.bounds;
+        let (epoch, high_watermark) = self.role_state.epoch_and_high_watermark().unzip();
         if bounds.start.max(bounds.flushed_end) > bounds.end {
             return Err(InvariantViolation::Bounds(bounds));
         }
@@ -190,7 +188,8 @@ impl ReplicaFacts {
         use RoleState::{Follows, Leads};
         self.check_invariants().map_err(RemovalRefusal::Broken)?;
         let (epoch, committed) = self.role_state.epoch_and_high_watermark().unzip();
-        let (committed, end) = (committed.unwrap_or_default(), self.bounds.end);
+        let committed = committed.unwrap_or_default();
+        let end = self.bounds.end;
         // Invariant R1: the log start offset never passes the high watermark.
         let advance = |to: Offset| RemovalAction::AdvanceStart(to.min(committed));
         let is_mirrored_in = |requested_epoch| {

@@ -532,7 +532,8 @@ impl Leader {
     ) {
         let own_end = self.acknowledgeable(settings).end;
         if self.isr.meets_min_isr(settings.min_insync_replicas) {
-            let (isr, end) = (&self.isr, self.bounds.end);
+            let isr = &self.isr;
+            let end = self.bounds.end;
             // The high watermark also waits for an eligible, caught-up follower outside the ISR, because that follower is about to join.
             let counts = |id: &BrokerId, progress: &FollowerProgress| {
                 isr.is_current_or_proposed_member(*id)

@@ -103,7 +103,8 @@ impl<C: Fn() -> bool> Mover<C> {
     }
 
     fn advance_move(&self, request: MoveRequest, copy: Option<FutureLog>) -> MoveStatus {
-        let (key, log) = (request.key, log_key(request.key));
+        let key = request.key;
+        let log = log_key(request.key);
         let replica = self.replicas.find(key.topic, key.partition);
         let status = match replica.map_or(Ok(MoveStatus::Over), |one| {
             self.try_advance_move(&one, request, copy)
@@ -194,7 +195,8 @@ impl<C: Fn() -> bool> Mover<C> {
             let Some(view) = log_view_if_open(replica) else {
                 break;
             };
-            let (began, mut size) = (moves.clock.mono(), copy.size_bytes());
+            let began = moves.clock.mono();
+            let mut size = copy.size_bytes();
             let copied = copy.catch_up(&view, &mut |bytes, end: Offset| {
                 size += bytes;
                 moves.record_progress(request, size, end);
@@ -246,7 +248,8 @@ impl<C: Fn() -> bool> Mover<C> {
         to: &LogDir,
         copy: FutureLog,
     ) -> Result<(), MoveError> {
-        let (key, view) = (replica.key(), log.view());
+        let key = replica.key();
+        let view = log.view();
         if let Err(error) = close_log_blocking(from, log).and_then(|()| copy.finish(&view)) {
             replica.post_open_result(self.reopen_log_with_retries(replica, from));
             return Err(error);

@@ -190,7 +190,9 @@ impl Driver {
         {
             guard.disarm();
         }
-        let (ticket, acks, deadline) = (append.ticket, append.acks, append.deadline);
+        let ticket = append.ticket;
+        let acks = append.acks;
+        let deadline = append.deadline;
         let (at, log_append_time) = match append.result.take() {
             Some(Ok(Prepared::Append {
                 at,

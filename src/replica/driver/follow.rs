@@ -167,7 +167,8 @@ impl Driver {
             ) | FollowerAppendError::Write(WriteError::DiskFull)
                 | FollowerAppendError::Restart(TruncateError::Truncating | TruncateError::Shortage)
         );
-        let (topic, partition) = (replica.topic(), replica.key().partition.get());
+        let topic = replica.topic();
+        let partition = replica.key().partition.get();
         let error = error as &dyn std::error::Error;
         if is_told {
             tracing::debug!(%topic, partition, error, "could not append the records fetched from the leader, and will retry");

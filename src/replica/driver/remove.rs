@@ -70,7 +70,8 @@ impl Driver {
 
     fn stop_for_broken_invariant(&mut self, now: MonoMillis, violation: InvariantViolation) {
         if let Some(replica) = self.replica.upgrade() {
-            let (topic, partition) = (replica.topic(), replica.key().partition.get());
+            let topic = replica.topic();
+            let partition = replica.key().partition.get();
             tracing::error!(%topic, partition, breach = %violation, "a log breaks an invariant, so its replica \
                 stops and keeps its files; see docs/disks.md");
             self.directories
@@ -134,7 +135,8 @@ impl Driver {
         removal: &Removal,
         action: RemovalAction,
     ) -> Result<(), TruncateError> {
-        let (wall, leads) = (self.clock.wall(), self.is_leader());
+        let wall = self.clock.wall();
+        let leads = self.is_leader();
         let committed = self.core.high_watermark().unwrap_or_default();
         let Log::Open(log) = &mut self.log else {
             return Ok(());
@@ -200,7 +202,8 @@ impl Driver {
         let Some(replica) = self.replica.upgrade().filter(|_| is_changed) else {
             return;
         };
-        let (topic, partition) = (replica.topic(), replica.key().partition.get());
+        let topic = replica.topic();
+        let partition = replica.key().partition.get();
         let why = removal.reason();
         let (first, handling) = match action {
             RemovalAction::Truncate(_, handling) => (after.end, handling),
@@ -213,11 +216,9 @@ impl Driver {
                 return;
             }
         };
-        let (from, to, set_aside) = (
-            before.end,
-            after.end,
-            handling == RemovedDataHandling::SetAside,
-        );
+        let from = before.end;
+        let to = after.end;
+        let set_aside = handling == RemovedDataHandling::SetAside;
         let removed = from.since(first).unwrap_or(0);
         let counters = &self.counters.truncations;
         let counter = match removal {
@@ -249,7 +250,8 @@ impl Driver {
         if self.damage.state.conflict.replace(from).is_none()
             && let Some(replica) = self.replica.upgrade()
         {
-            let (topic, partition) = (replica.topic(), replica.key().partition.get());
+            let topic = replica.topic();
+            let partition = replica.key().partition.get();
             tracing::error!(%topic, partition, %from, "the leader lacks records that this replica \
                 knows to be committed, so this replica keeps them and stops following; choose a \
                 history with `ottla partition elect`");
@@ -281,7 +283,8 @@ impl Driver {
         if !matches!(self.pending_role, Some(AssignedRole::Lead(_))) {
             return Some(WallMillis::MAX);
         }
-        let (key, config) = (log_key(replica.key()), &self.config.log);
+        let key = log_key(replica.key());
+        let config = &self.config.log;
         let dir = self.directories.find_by_id(replica.directory()?)?;
         if let Some(due) = dir.retention_due(key, config) {
             return Some(due);
@@ -326,10 +329,12 @@ pub(crate) fn evict_log(
     // `report` logs the removal, for which it needs the partition's `LogState`. Let the I/O thread look that state up, because the lookup
     // takes a lock that can be held for a long time if the disk hangs.
     let open = log.as_ref().map(|log| (log.log_start(), log.log_end()));
-    let (path, partition) = (dir.path().to_owned(), key.partition);
+    let path = dir.path().to_owned();
+    let partition = key.partition;
     let report = move |state: LogState| {
         let (start, end) = open.unwrap_or((state.log_start, state.log_end));
-        let (topic, dir) = (state.topic, path.display());
+        let topic = state.topic;
+        let dir = path.display();
         match handling {
             RemovedDataHandling::Deleted => {
                 tracing::info!(%topic, partition, %dir, %start, %end, why, "deleting a log");

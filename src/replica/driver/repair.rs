@@ -84,7 +84,8 @@ impl Driver {
         {
             // The missing range is at the end of the log, so truncate the log there and let ordinary replication fetch the records again.
             // This way, the replication throttles apply and no file is rewritten.
-            let (leader_epoch, former_end) = (follower.metadata().leader_epoch, hole.end);
+            let leader_epoch = follower.metadata().leader_epoch;
+            let former_end = hole.end;
             if !matches!(
                 self.remove_records(now, &Removal::DamagedEnd(hole)),
                 Err(RemovalError::Declined)
@@ -240,7 +241,8 @@ impl Driver {
                 lent: Lent::Deleted { log_start },
                 ..
             } => {
-                let (hole, start) = (need.offsets.clone(), *log_start);
+                let hole = need.offsets.clone();
+                let start = *log_start;
                 let is_done = self
                     .remove_records(now, &Removal::DonorDeleted { hole, start })
                     .is_ok();

@@ -123,7 +123,8 @@ fn events_that_invalidate_a_followers_last_fetch_republish_the_view() {
     world.append_batch(&batch(2, 10));
     world.catch_up_follower();
     world.delete_records_before(Some(Offset::from(1_u32)));
-    let (replica, true_one) = (world.replica(), world.fetch_request_at_log_end());
+    let replica = world.replica();
+    let true_one = world.fetch_request_at_log_end();
     let late = [
         FollowerFetch {
             offset: Offset::from(1_u32),

@@ -39,7 +39,8 @@ impl TestBroker {
             is_handing_over: false,
         };
         change(&mut partition);
-        let (topic, config) = (Arc::from("t"), self.topic_config());
+        let topic = Arc::from("t");
+        let config = self.topic_config();
         self.replicas.apply(vec![PartitionChange {
             key: replica_key(),
             topic: &topic,

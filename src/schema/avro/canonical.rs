@@ -44,10 +44,8 @@ fn schema(value: &mut Value, space: &str, sorted: bool) {
 }
 
 fn named(members: &mut Map<String, Value>, body: &str, enclosing: &str, sorted: bool) {
-    let (name, space) = (
-        text_of(members, "name").unwrap_or_default(),
-        text_of(members, "namespace"),
-    );
+    let name = text_of(members, "name").unwrap_or_default();
+    let space = text_of(members, "namespace");
     let (space, short) = split_name(&name, space.as_deref().unwrap_or(enclosing));
     members.insert("name".to_owned(), short.into());
     members.insert(

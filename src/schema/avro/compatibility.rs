@@ -44,7 +44,8 @@ fn by_name(types: &[Type]) -> HashMap<&str, Vec<usize>> {
 
 impl Sides<'_> {
     fn compare(&self, check: &mut Comparison, read: usize, written: usize) {
-        let (reader, writer) = (&self.reader[read], &self.writer[written]);
+        let reader = &self.reader[read];
+        let writer = &self.writer[written];
         check.once((read, written), |check| {
             match (&reader.kind, &writer.kind) {
                 (_, Kind::Union(branches)) => {

@@ -278,7 +278,8 @@ impl Encoder<'_> {
         depth: usize,
     ) -> Encoded {
         self.budget.spend(branches.len())?;
-        let (types, in_default) = (self.types, self.in_default);
+        let types = self.types;
+        let in_default = self.in_default;
         // A number goes to the branch that keeps most of it, and null is no candidate for other values.
         let rank = |index: usize| match types[branches[index]].kind {
             Kind::Null if !value.is_null() => None,

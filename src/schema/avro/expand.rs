@@ -58,7 +58,8 @@ impl Definitions {
             value["name"].as_str().unwrap_or_default(),
             value["namespace"].as_str().unwrap_or(enclosing),
         );
-        let (name, space) = (format!("{space}.{short}"), space.to_owned());
+        let name = format!("{space}.{short}");
+        let space = space.to_owned();
         let index = self.uses.len();
         value["name"] = name.as_str().into();
         self.indexes.insert(name, index);

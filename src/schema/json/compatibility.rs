@@ -55,7 +55,8 @@ impl Sides<'_> {
     }
 
     fn compare(&self, check: &mut Comparison, read: usize, written: usize) {
-        let (read, written) = (self.reader.follow(read), self.writer.follow(written));
+        let read = self.reader.follow(read);
+        let written = self.writer.follow(written);
         check.once((read * 2 + usize::from(self.negated), written), |check| {
             self.rules(check, read, written);
         });
@@ -253,7 +254,8 @@ impl Sides<'_> {
 
 fn constraints(check: &mut Comparison, reader: &Typed, writer: &Typed) {
     for bound in &reader.bounds {
-        let (keyword, limit) = (bound.keyword, &bound.limit);
+        let keyword = bound.keyword;
+        let limit = &bound.limit;
         match writer.bounds.iter().find(|other| other.keyword == keyword) {
             Some(other) if bound.position(&other.limit).is_le() => {}
             Some(other) => check.add_reason(&format!(

@@ -206,10 +206,8 @@ fn member(
             .collect::<Result<_, _>>()
             .map(Proto::List);
     };
-    let (keys, values) = (
-        entry.map_entry_key_field().kind(),
-        entry.map_entry_value_field().kind(),
-    );
+    let keys = entry.map_entry_key_field().kind();
+    let values = entry.map_entry_value_field().kind();
     let mut map = HashMap::new();
     for (name, value) in value
         .as_object()

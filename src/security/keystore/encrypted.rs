@@ -56,7 +56,8 @@ fn open_older(
     let parameters = parameters.and_then(|any| any.decode_as::<Pkcs12PbeParams>().ok());
     let parameters = parameters.filter(|it| (1..=ITERATIONS_MAX).contains(&it.iterations));
     let Pkcs12PbeParams { salt, iterations } = parameters.ok_or(UNSUPPORTED)?;
-    let (salt, encrypted) = (salt.as_bytes(), info.encrypted_data.as_bytes());
+    let salt = salt.as_bytes();
+    let encrypted = info.encrypted_data.as_bytes();
     let derive =
         |kind, bytes| derive_key_utf8::<Sha1>(password, salt, kind, iterations, bytes).ok();
     let of_pkcs12 = |bytes| {

@@ -95,7 +95,8 @@ fn accepts<T>(checker: &Loaded<T>, shown: &Loaded<T>) -> Result<(), Box<dyn std:
     let Some((own, chain)) = shown.chain.split_first().filter(|_| !shown.has_expired()) else {
         return Ok(());
     };
-    let (config, stored) = (&checker.config, &checker.stored);
+    let config = &checker.config;
+    let stored = &checker.stored;
     let trust =
         ServerTrust::new(trusted(config, stored)?, false).allowing_legacy(config.allows_legacy);
     trust.verify_server_cert(own, chain, &ServerName::try_from("unchecked")?, &[], now())?;

@@ -80,8 +80,10 @@ fn pkcs12_needs_its_password() {
 
 #[test]
 fn a_store_that_cannot_work_says_what_it_lacks() {
-    let (made, other) = (certified_key(), certified_key());
-    let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    let made = certified_key();
+    let other = certified_key();
+    let certificate = made.cert.pem();
+    let key = made.signing_key.serialize_pem();
     for (store, said) in [
         (certificate.clone().into_bytes(), "has no private key"),
         (key.clone().into_bytes(), "has no certificate"),
@@ -112,7 +114,8 @@ fn an_expired_certificate_starts_a_node_and_renews_nothing() {
     assert_eq!(load(pem.as_bytes(), None), Ok(()));
     let given = |key: &str| (key == "ssl.keystore.location").then(|| "node.pem".to_owned());
     let config = TlsConfig::resolve(&Lookup::new(&given)).unwrap();
-    let (identity, trust) = (vec![pem.into_bytes()], None);
+    let identity = vec![pem.into_bytes()];
+    let trust = None;
     let error =
         super::identity(&config, &StoreBytes { identity, trust }, Expired::Refuse).unwrap_err();
     assert!(error.to_string().contains("expired on Jan"), "{error}");
@@ -144,7 +147,8 @@ fn a_jks_store_needs_its_password_and_no_damage_panics() {
         rng: Box::new(Salt),
         ..Default::default()
     };
-    let (mut writer, mut store) = (jks::KeyStore::with_options(options), Vec::new());
+    let mut writer = jks::KeyStore::with_options(options);
+    let mut store = Vec::new();
     writer
         .set_private_key_entry("node", entry, b"changeit")
         .unwrap();

@@ -27,7 +27,8 @@ impl Key {
         };
         let members = MEMBERS.into_iter().filter_map(member).collect();
         let key = Self(serde_json::from_value(Value::Object(members)).ok()?);
-        let (usage, operations) = (&key.0.common.public_key_use, &key.0.common.key_operations);
+        let usage = &key.0.common.public_key_use;
+        let operations = &key.0.common.key_operations;
         let verifies = usage
             .as_ref()
             .is_none_or(|it| *it == PublicKeyUse::Signature)

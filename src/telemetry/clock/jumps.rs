@@ -15,7 +15,8 @@ pub struct Jumps(Vec<(i64, i64)>);
 impl Jumps {
     /// Notes a jump. One that goes back cancels the stretches that now lie in the future.
     pub fn note(&mut self, from: WallMillis, to: WallMillis) {
-        let (from, to) = (from.as_millis(), to.as_millis());
+        let from = from.as_millis();
+        let to = to.as_millis();
         self.0.retain_mut(|(start, end)| {
             *end = (*end).min(from).min(to);
             start < end
@@ -44,7 +45,8 @@ mod tests {
 
     #[test]
     fn jumped_time_does_not_count_towards_an_age() {
-        let (at, mut jumps) = (WallMillis::from_millis, Jumps::default());
+        let at = WallMillis::from_millis;
+        let mut jumps = Jumps::default();
         jumps.note(at(100), at(1100));
         jumps.note(at(1110), at(2110));
         let rewind = |jumps: &Jumps, now, age| {

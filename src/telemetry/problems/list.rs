@@ -42,7 +42,8 @@ impl Problems {
     }
 
     fn list_at(&self, node: i32, now: MonoMillis) -> Listing {
-        let (mut listing, node) = (Listing::default(), Some(node));
+        let mut listing = Listing::default();
+        let node = Some(node);
         for report in self.lock().values() {
             for (problem, _) in report.problems.iter().filter(|(_, from)| *from <= now) {
                 let mut problem = Problem {
@@ -84,7 +85,8 @@ impl Reporter {
         if problems.is_empty() && unchecked.is_empty() {
             return self.clear();
         }
-        let (now, mut all) = (clock::mono(), self.list.lock());
+        let now = clock::mono();
+        let mut all = self.list.lock();
         let unused = all.last_key_value().map_or(0, |(last, _)| last + 1);
         let report = all.entry(*self.key.get_or_insert(unused)).or_default();
         let aged = problems.into_iter().map(|mut problem| {
@@ -126,7 +128,8 @@ mod tests {
     #[test]
     fn a_problem_keeps_its_age_until_it_ends_or_its_reporter_is_dropped() {
         let list = Problems::default();
-        let (mut one, mut other) = (list.reporter(), list.reporter());
+        let mut one = list.reporter();
+        let mut other = list.reporter();
         one.raise(down(&[1], 10));
         other.raise(down(&[1], 20));
         one.raise(down(&[1, 2], 30));
@@ -141,7 +144,8 @@ mod tests {
 
     #[test]
     fn a_problem_that_a_failover_causes_is_listed_only_if_it_lasts() {
-        let (list, before) = (Problems::default(), clock::mono());
+        let list = Problems::default();
+        let before = clock::mono();
         let mut reporter = list.reporter();
         reporter.raise(Problem::new(Code::QueueStalled, "stalled"));
         let count_at = |at| list.list_at(1, at).problems.len();

@@ -72,7 +72,8 @@ pub(super) async fn restore(
 
 /// The next batches to append to a log that ends at `end`.
 fn piece_from(records: &[u8], end: Offset) -> &[u8] {
-    let (mut skipped, mut length) = (0, 0);
+    let mut skipped = 0;
+    let mut length = 0;
     for batch in Batches::new(records).map_while(Result::ok) {
         if batch.header().next_offset() <= end {
             skipped += batch.header().size();
@@ -117,7 +118,8 @@ async fn abort_open_transactions(partition: &Partition, moment: WallMillis) -> R
 }
 
 async fn take(partition: &Partition, step: Step) -> Result<()> {
-    let (end, deadline) = (committed(partition).await?, clock::uptime() + COMMIT_WITHIN);
+    let end = committed(partition).await?;
+    let deadline = clock::uptime() + COMMIT_WITHIN;
     let taken = loop {
         let taken = partition
             .replica

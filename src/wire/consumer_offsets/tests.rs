@@ -31,7 +31,8 @@ fn golden<V>(key: impl Into<Key<'static>>, key_hex: &str, value: &V, value_hex: 
 where
     V: Value<'static> + PartialEq + Debug,
 {
-    let (key, key_bytes) = (key.into(), bytes(key_hex));
+    let key = key.into();
+    let key_bytes = bytes(key_hex);
     assert_eq!(key.encode().unwrap(), key_bytes);
     assert_eq!(Key::decode(key_bytes).as_ref(), Ok(&key));
     let value_bytes = bytes(value_hex);

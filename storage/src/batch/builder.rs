@@ -76,7 +76,8 @@ impl EndTxnMarker {
         } else {
             Self::ABORT
         };
-        let ([v0, v1], [k0, k1]) = (Self::VERSION.to_be_bytes(), kind.to_be_bytes());
+        let [v0, v1] = Self::VERSION.to_be_bytes();
+        let [k0, k1] = kind.to_be_bytes();
         [v0, v1, k0, k1]
     }
 
@@ -92,7 +93,8 @@ impl EndTxnMarker {
     /// Marker versions above 0 are accepted, because a new version must keep the existing fields in place.
     pub fn decode(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Self> {
         let mut key = crate::cursor::Cursor::new(key?);
-        let (version, kind) = (key.i16()?, key.i16()?);
+        let version = key.i16()?;
+        let kind = key.i16()?;
         if version < 0 || !matches!(kind, Self::ABORT | Self::COMMIT) {
             return None;
         }
@@ -138,7 +140,8 @@ impl BatchBuilder {
             base_sequence: -1,
             record_count: 0,
         };
-        let (codec, levels) = (Compression::None, CompressionLevels::default());
+        let codec = Compression::None;
+        let levels = CompressionLevels::default();
         Self {
             header,
             codec,
@@ -162,8 +165,10 @@ impl BatchBuilder {
         };
         let mut batch = Self::new().producer(producer).transactional(true);
         batch.header.attributes = batch.header.attributes.with_control(true);
-        let (key, value) = (marker.key(), marker.value());
-        let (key, value) = (Some(key.as_slice()), Some(value.as_slice()));
+        let key = marker.key();
+        let value = marker.value();
+        let key = Some(key.as_slice());
+        let value = Some(value.as_slice());
         batch.append(&NewRecord {
             timestamp,
             key,

@@ -96,7 +96,8 @@ impl LogOrder {
                 computed,
             });
         }
-        let (count, last_offset_delta) = (header.record_count(), header.last_offset_delta());
+        let count = header.record_count();
+        let last_offset_delta = header.last_offset_delta();
         let is_last_representable = header.last_offset() < Offset::MAX;
         if count < 0 || last_offset_delta < 0 || !is_last_representable {
             return Err(CheckError::Header {

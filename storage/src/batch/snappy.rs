@@ -306,8 +306,9 @@ mod tests {
 
     /// Decompresses `block` through a buffer of `piece` bytes.
     fn decompress_in_pieces(piece: usize, block: &[u8]) -> io::Result<Vec<u8>> {
-        let (mut blocks, mut out, mut room) =
-            (BlockDecoder::new(block), Vec::new(), vec![0; piece]);
+        let mut blocks = BlockDecoder::new(block);
+        let mut out = Vec::new();
+        let mut room = vec![0; piece];
         loop {
             match blocks.read(&mut room)? {
                 0 => return Ok(out),

@@ -84,7 +84,8 @@ impl Read for ZstdDecoder<'_> {
             let left = context
                 .decompress_stream(&mut sink, &mut source)
                 .map_err(|code| io::Error::other(zstd_safe::get_error_name(code)))?;
-            let (read, written) = (source.pos(), sink.pos());
+            let read = source.pos();
+            let written = sink.pos();
             self.is_within_frame = left > 0;
             self.input = self.input.get(read..).unwrap_or_default();
             if written > 0 {

@@ -278,7 +278,8 @@ fn log_compaction_success(chosen: &CandidateLog, report: &CleanReport, took: Dur
 }
 
 fn log_compaction_failure(log: &CompactedLog, error: &CleanError) {
-    let (topic, partition) = (log.topic(), log.key().partition);
+    let topic = log.topic();
+    let partition = log.key().partition;
     let reason = error as &dyn std::error::Error;
     match error {
         CleanError::Aborted => tracing::debug!(topic, partition, "a round was given up"),

@@ -205,7 +205,8 @@ impl CompactedSegmentWriter {
     ) -> Result<(), CleanError> {
         let common = std::mem::take(&mut self.size);
         while self.size < common {
-            let (position, left) = (self.size, common - self.size);
+            let position = self.size;
+            let left = common - self.size;
             let count = control
                 .io_bytes
                 .min(usize::try_from(left).unwrap_or(usize::MAX));
@@ -248,7 +249,8 @@ impl CompactedSegmentWriter {
         group: &SegmentGroup<'_>,
         control: &mut CompactionIoControl<'_>,
     ) -> Result<Option<CleanedSegment>, CleanError> {
-        let (base, end) = (self.base, group.end_offset());
+        let base = self.base;
+        let end = group.end_offset();
         let Some(file) = self.file.clone() else {
             return Ok(None);
         };

@@ -66,7 +66,8 @@ mod tests {
             for group in groups.iter().filter(|group| group.len() > 1) {
                 let members = &members[group.clone()];
                 prop_assert!(members.iter().map(|member| member.size).sum::<u64>() <= 3000);
-                let (first, last) = (members[0], members[members.len() - 1]);
+                let first = members[0];
+                let last = members[members.len() - 1];
                 prop_assert!(last.end.since(first.base).unwrap() <= i32::MAX.unsigned_abs().into());
             }
             for pair in groups.windows(2) {

@@ -45,7 +45,8 @@ pub(super) fn scan_transactions(
     let mut transactions = AbortedTxnCollector::default();
     let mut dirty_records: u64 = 0;
     let mut may_have_deletes = false;
-    let (now, mut last_expired) = (control.log.directory.clock.expiry(), None);
+    let now = control.log.directory.clock.expiry();
+    let mut last_expired = None;
     for at in 0..view.segments.len() {
         let Some(visible) = view.segment_at_index(at).filter(|visible| visible.size > 0) else {
             continue;

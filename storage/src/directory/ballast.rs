@@ -86,7 +86,8 @@ pub(super) fn on_disk_full(directory: &Arc<Directory>) {
         return;
     }
     delete_space_reserve_file(directory);
-    let (fs, bytes) = (&*directory.fs, directory.ballast_bytes);
+    let fs = &*directory.fs;
+    let bytes = directory.ballast_bytes;
     if has_room_to_accept_writes(fs, &directory.path, bytes)
         && create_space_reserve_file(fs, &directory.path, bytes).is_ok()
     {

@@ -94,7 +94,9 @@ pub(crate) fn flush_logs_with_due_timers(
     first: Weak<LogShared>,
     threads: Parallelism,
 ) {
-    let (mut group, mut load, now) = (Vec::new(), SyncGroupSize::default(), directory.now());
+    let mut group = Vec::new();
+    let mut load = SyncGroupSize::default();
+    let now = directory.now();
     let due = std::iter::from_fn(|| directory.queue.take_due_flush_timer(now));
     let timers = std::iter::once(first).chain(due);
     for log in timers.filter_map(|log| log.upgrade()) {

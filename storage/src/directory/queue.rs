@@ -255,7 +255,8 @@ impl QueueState {
     }
 
     fn take_jobs(&mut self) -> Option<Work> {
-        let (mut group, mut load) = (Vec::<LogJob>::new(), SyncGroupSize::default());
+        let mut group = Vec::<LogJob>::new();
+        let mut load = SyncGroupSize::default();
         while let Some(posted) = self.jobs.pop_front() {
             match posted {
                 QueuedJob::Alone(job) if group.is_empty() => return Some(Work::Job(job)),

@@ -172,7 +172,8 @@ impl LogBuilder {
         high_watermark: Offset,
         mut replay: ReplayedState,
     ) -> Result<LogState, Fault> {
-        let (home, log_start) = (Arc::clone(&self.home), replay.log_start);
+        let home = Arc::clone(&self.home);
+        let log_start = replay.log_start;
         let log_end = replay.order.next_offset().max(log_start);
         if self.segments.is_empty() || replay.order.next_offset() < log_start {
             // There is no record at or above the log start offset. Make the new log empty, starting at that offset.
@@ -235,7 +236,8 @@ impl LogBuilder {
 
 /// Copies the first `size` bytes of `from` into the new file `to`, and gives `to` the same modification time.
 fn copy_file_prefix(from: &Path, to: &Path, size: u64) -> io::Result<File> {
-    let (from, mut to) = (File::open(from)?, File::create_new(to)?);
+    let from = File::open(from)?;
+    let mut to = File::create_new(to)?;
     if io::copy(&mut (&from).take(size), &mut to)? < size {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }

@@ -132,10 +132,8 @@ impl RestoredLog {
             }
             _ => return Ok(false),
         }
-        let (mut segment, mut first_timestamp) = (
-            ActiveSegmentState::new(base, &SegmentConfig::default()),
-            None,
-        );
+        let mut segment = ActiveSegmentState::new(base, &SegmentConfig::default());
+        let mut first_timestamp = None;
         let end = read_batches(path, &mut |batch| {
             let header = batch.header();
             // Stop at the backup's end offset. The interrupted restore may have appended abort markers beyond it, but `finish` writes those
@@ -316,17 +314,15 @@ impl RestoredLog {
                 .get(id)
                 .map_or(0, ProducerEntry::coordinator_epoch)
                 .max(0);
-            let (producer, marker) = (
-                ProducerStamp {
-                    id,
-                    epoch,
-                    base_sequence: None,
-                },
-                EndTxnMarker {
-                    is_commit: false,
-                    coordinator_epoch,
-                },
-            );
+            let producer = ProducerStamp {
+                id,
+                epoch,
+                base_sequence: None,
+            };
+            let marker = EndTxnMarker {
+                is_commit: false,
+                coordinator_epoch,
+            };
             let batch =
                 BatchBuilder::end_txn(producer, marker, self.options.moment).and_then(|it| {
                     it.base_offset(self.replay.order.next_offset())

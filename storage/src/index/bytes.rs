@@ -34,7 +34,9 @@ impl<'a, E: IndexEntry> IndexBytes<'a, E> {
     /// # Errors
     /// [`IndexError::Size`] or [`IndexError::NotRising`]. The caller must then rebuild the file.
     pub fn verify(&self) -> Result<(), IndexError> {
-        let (base, size, entry_size) = (self.base, self.bytes.len(), E::SIZE);
+        let base = self.base;
+        let size = self.bytes.len();
+        let entry_size = E::SIZE;
         if size % entry_size != 0 {
             return Err(IndexError::Size {
                 base,

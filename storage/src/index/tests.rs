@@ -15,7 +15,8 @@ fn offset(raw: u32) -> Offset {
 
 /// Builds consecutive batches from (last offset delta, value size, timestamp) tuples. Returns each batch's header and byte position.
 fn build_batch_headers(batches: &[(i32, usize, i64)]) -> Vec<(crate::batch::BatchHeader, u32)> {
-    let (mut next, mut position) = (offset(BASE_OFFSET), 0);
+    let mut next = offset(BASE_OFFSET);
+    let mut position = 0;
     let mut out = Vec::new();
     for (delta, size, timestamp) in batches {
         let value = vec![0; *size];
@@ -179,11 +180,10 @@ proptest! {
         let batches = build_batch_headers(&batches);
         let mut index = build_index(&batches, limits);
         index.close().unwrap();
-        let (offsets, times) = (index.offsets().encode_from(0), index.times().encode_from(0));
-        let (offset_file, time_file) = (
-            OffsetIndexBytes::new(offset(BASE_OFFSET), &offsets),
-            TimeIndexBytes::new(offset(BASE_OFFSET), &times),
-        );
+        let offsets = index.offsets().encode_from(0);
+        let times = index.times().encode_from(0);
+        let offset_file = OffsetIndexBytes::new(offset(BASE_OFFSET), &offsets);
+        let time_file = TimeIndexBytes::new(offset(BASE_OFFSET), &times);
         prop_assert_eq!(offset_file.verify(), Ok(()));
         prop_assert_eq!(time_file.verify(), Ok(()));
         let live = index.offsets().snapshot();
@@ -225,7 +225,8 @@ proptest! {
         }
         let last = closed.offsets().last();
         closed.close().unwrap();
-        let (offsets, times) = (closed.offsets().encode_from(0), closed.times().encode_from(0));
+        let offsets = closed.offsets().encode_from(0);
+        let times = closed.times().encode_from(0);
         let mut reopened =
             SegmentIndex::from_bytes(offset(BASE_OFFSET), limits, &offsets, &times).unwrap();
         for (header, _) in first.iter().filter(|b| last.is_none_or(|l| b.1 >= l.position)) {

@@ -229,7 +229,8 @@ impl Iterator for Records<'_> {
 
     fn next(&mut self) -> Option<Entry> {
         let (prefix, rest) = self.rest.split_at_checked(RECORD_PREFIX_BYTES)?;
-        let (length, crc) = (u32_at(prefix, 0)?, u32_at(prefix, 4)?);
+        let length = u32_at(prefix, 0)?;
+        let crc = u32_at(prefix, 4)?;
         let size = usize::try_from(length)
             .ok()
             .filter(|size| *size <= PAYLOAD_BYTES_MAX)?;

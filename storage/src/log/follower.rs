@@ -235,7 +235,8 @@ impl PartitionLog {
     /// Builds an empty batch that fills all or part of the offset gap between the log end and `records`. A filler is needed when the gap
     /// is too wide for one segment's index. Kafka's cleaner leaves such gaps between segments, but ottla's segments must be contiguous.
     fn build_gap_filler_batch(&self, records: &[u8]) -> Option<[u8; HEADER_SIZE]> {
-        let (batch, end) = (BatchView::parse(records).ok()?, self.bounds.log_end);
+        let batch = BatchView::parse(records).ok()?;
+        let end = self.bounds.log_end;
         let gap = batch.header().base_offset().since(end)?;
         let offsets = end..end.saturating_add(gap.min(OFFSETS_PER_FILLER_BATCH_MAX));
         let fits = self.active.index.can_express(offsets.end);

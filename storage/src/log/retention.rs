@@ -103,7 +103,8 @@ impl PartitionLog {
     /// Whether all records below `offset` are beyond the retention limit on size or on age. Segment boundaries are ignored: the result is
     /// computed as if a segment began at `offset`.
     pub fn has_expired_below(&self, offset: Offset) -> bool {
-        let (limits, view) = (&self.config.retention, self.view());
+        let limits = &self.config.retention;
+        let view = self.view();
         let at = view.index_of_segment_containing(offset);
         let is_too_much = |limit| {
             let later: u64 = (at + 1..view.segments.len())
@@ -192,7 +193,8 @@ impl PartitionLog {
         if !self.is_ready() || self.is_swapping_segments() {
             return None;
         }
-        let (limits, view) = (&self.config.retention, self.view());
+        let limits = &self.config.retention;
+        let view = self.view();
         let expiry = expires_at(limits, &view, 0).ok()?;
         let idle = self.idle_cleaning_deadline().ok()?;
         let first = expiry

@@ -466,7 +466,8 @@ impl LogShared {
         &self,
         mut work: impl FnMut() -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let (fs, result) = (&self.home.fs, work());
+        let fs = &self.home.fs;
+        let result = work();
         let is_missing = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
         let is_removed = matches!(&result, Err(Fault::Call(error) | Fault::Sync(error)) if is_missing(error))
         && fs.list(&self.home.dir).is_err_and(|error| is_missing(&error))

@@ -95,7 +95,8 @@ impl LogDir {
             return Err(MoveError::Offline);
         }
         // Free the subdirectory name that the copy will need. The log of a deleted topic with the same name may still be using it.
-        let (catalog, topic) = (Arc::clone(&self.catalog), Arc::clone(&state.topic));
+        let catalog = Arc::clone(&self.catalog);
+        let topic = Arc::clone(&state.topic);
         to.queue.push_exclusive_job(Box::new(move |to| {
             if !to.is_offline()
                 && let Err(fault) = rename::rename_log_occupying_dir_name(to, &catalog, key, &topic)

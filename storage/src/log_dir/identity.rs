@@ -179,7 +179,8 @@ impl LogDir {
         match &properties.cluster_id {
             Some(found) if found == cluster_id => Ok(()),
             Some(found) => {
-                let (found, expected) = (found.clone(), cluster_id.to_owned());
+                let found = found.clone();
+                let expected = cluster_id.to_owned();
                 Err(IdentityError::ForeignCluster {
                     path,
                     found,

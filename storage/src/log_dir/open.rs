@@ -39,8 +39,10 @@ impl LogDir {
     /// Opens a log, and creates it first if it does not exist. The topic id is durable before `done` is called. The log's subdirectory is
     /// named after `topic`. A closed log that occupies this name, such as the log of a deleted topic, is renamed first.
     pub fn create(&self, key: LogKey, topic: &str, config: SharedLogConfig, done: OpenDone) {
-        let (catalog, topic) = (Arc::clone(&self.catalog), Arc::<str>::from(topic));
-        let (answer, name) = (OpenCallback::new(done), Arc::clone(&topic));
+        let catalog = Arc::clone(&self.catalog);
+        let topic = Arc::<str>::from(topic);
+        let answer = OpenCallback::new(done);
+        let name = Arc::clone(&topic);
         let state = self.directory.journal.state(key);
         if state.as_ref().is_some_and(|state| state.topic != topic) {
             let job = answer.build_open_job(move |directory| {
@@ -371,7 +373,8 @@ fn build_partition_log(
     loaded: LoadedLogWithContext,
 ) -> Result<PartitionLog, OpenError> {
     let (context, state, mut found) = loaded;
-    let (key, config) = (context.key, &context.config);
+    let key = context.key;
+    let config = &context.config;
     // The `.aside` files preserve damaged segments and truncated records. Keep them while the log has missing offsets (holes), because
     // they may hold the last copy of those records.
     if found.view().holes().next().is_none() {

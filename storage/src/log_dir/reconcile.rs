@@ -186,10 +186,8 @@ fn rebuild_journal_record(
         .filter(|(_, kind)| *kind == FileKind::Log)
         .map(|(base, _)| base)
         .collect();
-    let (first, last) = (
-        bases.first().copied().unwrap_or_default(),
-        bases.last().copied().unwrap_or_default(),
-    );
+    let first = bases.first().copied().unwrap_or_default();
+    let last = bases.last().copied().unwrap_or_default();
     let home = SegmentDir::new(Arc::clone(&directory.fs), dir.clone());
     let was_retained = || epochs::infer_log_start(&home, first).is_ok_and(|start| start.is_some());
     if first > Offset::ZERO && directory.journal.was_intact_at_start() && !was_retained() {

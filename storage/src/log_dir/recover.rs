@@ -39,7 +39,8 @@ type PendingScans = Mutex<VecDeque<LogKey>>;
 /// Takes the next logs for recovery to scan: either one large log, or several small ones. Small logs are scanned in parallel,
 /// because their scans spend most of their time waiting for syncs.
 fn take_next_logs_to_scan(directory: &Directory, pending: &PendingScans) -> Option<Vec<LogKey>> {
-    let (mut pending, mut load) = (pending.lock(), SyncGroupSize::default());
+    let mut pending = pending.lock();
+    let mut load = SyncGroupSize::default();
     let next = || {
         pending
             .pop_front_if(|key| load.try_add_log(active_segment_size(directory, *key).unwrap_or(0)))
@@ -97,8 +98,10 @@ impl LogDir {
         }
         let mut threads = self.threads.lock();
         for _ in 0..self.tuning.threads {
-            let (directory, catalog) = (Arc::clone(&self.directory), Arc::clone(&self.catalog));
-            let (pending, config) = (Arc::clone(&pending), Arc::clone(config));
+            let directory = Arc::clone(&self.directory);
+            let catalog = Arc::clone(&self.catalog);
+            let pending = Arc::clone(&pending);
+            let config = Arc::clone(config);
             let name = "log-dir-recovery".to_owned();
             let work = move || {
                 scan_pending_logs(
@@ -202,7 +205,8 @@ pub(super) fn schedule_recovery_scan(
     key: LogKey,
     config: &SharedLogConfig,
 ) {
-    let (catalog, config) = (Arc::clone(catalog), Arc::clone(config));
+    let catalog = Arc::clone(catalog);
+    let config = Arc::clone(config);
     directory.run_after(TRANSIENT_ERROR_RETRY_DELAY, move |directory| {
         if directory.is_offline() {
             return;

@@ -126,7 +126,8 @@ fn try_rename_log(
             .path
             .join(names::log_dir_name(topic, key.partition))
     };
-    let (from, to) = (path(&state.topic), path(topic));
+    let from = path(&state.topic);
+    let to = path(topic);
     match directory.fs.rename(&from, &to) {
         Err(error) if is_target_exists_error(&error) || error.kind() == io::ErrorKind::NotFound => {
             return Ok(false);

@@ -68,7 +68,8 @@ struct RepairJob {
 impl LogDir {
     /// Closes, repairs and reopens a log. `done` receives the reopened log, on the I/O thread or on the repair's own thread.
     pub fn repair(&self, log: PartitionLog, repair: Repair, done: Done<Repaired>) {
-        let (catalog, has_threads) = (Arc::clone(&self.catalog), self.tuning.threads > 0);
+        let catalog = Arc::clone(&self.catalog);
+        let has_threads = self.tuning.threads > 0;
         self.directory
             .queue
             .push_exclusive_job(Box::new(move |directory| {
@@ -213,7 +214,8 @@ impl RepairJob {
             directory.first_dirty_offsets.write(directory)?;
             patch.apply(&context)?;
         }
-        let (mut suspects, is_dirty) = (self.suspects.clone(), state.is_dirty);
+        let mut suspects = self.suspects.clone();
+        let is_dirty = state.is_dirty;
         if let Some(log_start) = self.start.filter(|start| *start < state.log_start) {
             if prepare_to_lower_log_start(&context.home, log_start)? {
                 suspects.push(log_start);

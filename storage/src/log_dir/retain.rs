@@ -116,7 +116,8 @@ fn queue_next_retention_check(
     catalog: &Arc<Catalog>,
     waiting: &Arc<PendingRetentionChecks>,
 ) {
-    let (catalog, waiting) = (Arc::clone(catalog), Arc::clone(waiting));
+    let catalog = Arc::clone(catalog);
+    let waiting = Arc::clone(waiting);
     directory
         .queue
         .push_exclusive_job(Box::new(move |directory| {
@@ -191,7 +192,8 @@ fn delete_expired_segments(
         }
         let removed = view.segments.iter().take(count);
         let removed: Vec<_> = removed.map(|segment| RemovedSegment::of(segment)).collect();
-        let (active_base, log_start) = (shortened.active_base, shortened.log_start);
+        let active_base = shortened.active_base;
+        let log_start = shortened.log_start;
         directory
             .journal
             .put(key, shortened)

@@ -55,7 +55,8 @@ impl LogDir {
     /// If background work on the log's files is unfinished, the log may stay marked dirty. The next open then recovers it.
     pub fn close(&self, log: PartitionLog, done: Done<Result<(), CloseError>>) {
         let catalog = Arc::clone(&self.catalog);
-        let (key, topic) = (log.key(), Arc::clone(&log.shared().topic));
+        let key = log.key();
+        let topic = Arc::clone(&log.shared().topic);
         let unsynced_bytes = log.shared().unsynced_bytes();
         let config = Arc::clone(log.config());
         let work = move |directory: &Arc<Directory>| -> Job {

@@ -190,7 +190,8 @@ fn sequences_continue_after_wrapping() {
 #[test]
 fn a_staged_batch_affects_later_checks_but_not_the_committed_state() {
     let mut states = ProducerStates::new(Offset::ZERO);
-    let (first, second) = (producer_append(0, 0, 2), producer_append(0, 2, 3));
+    let first = producer_append(0, 0, 2);
+    let second = producer_append(0, 2, 3);
     commit_append(&mut states, &first, appended_batch(0, 2));
     let before = states.clone();
     let mut staged = StagedProducers::new();
@@ -475,7 +476,9 @@ proptest! {
         let mut states = ProducerStates::new(Offset::ZERO);
         let mut log = Vec::new();
         for (attempts, is_written) in groups {
-            let (mut staged, mut ahead, mut bytes) = (StagedProducers::new(), model.clone(), vec![]);
+            let mut staged = StagedProducers::new();
+            let mut ahead = model.clone();
+            let mut bytes = vec![];
             for attempt in attempts {
                 let (append, count) = attempt.to_append(&ahead);
                 let found = to_check_outcome(states.check(&staged, &append, AppendOrigin::Client));

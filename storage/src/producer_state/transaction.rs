@@ -88,7 +88,8 @@ impl ProducerStates {
         staged: &StagedProducers,
         append: &MarkerAppend,
     ) -> Result<(), ProducerError> {
-        let (id, found) = (append.id, append.epoch);
+        let id = append.id;
+        let found = append.epoch;
         let Some(entry) = self.staged_or_committed_entry(staged, id) else {
             return Ok(());
         };
@@ -104,7 +105,8 @@ impl ProducerStates {
         {
             return Err(ProducerError::InvalidEpoch { id, found, current });
         }
-        let (found, current) = (append.marker.coordinator_epoch, entry.coordinator_epoch);
+        let found = append.marker.coordinator_epoch;
+        let current = entry.coordinator_epoch;
         if found < current {
             return Err(ProducerError::CoordinatorFenced { id, found, current });
         }

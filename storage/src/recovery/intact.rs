@@ -132,10 +132,8 @@ fn find_contiguous_batches(
             }
             Err(error) => return Err(error),
         };
-        let (bytes, offsets) = (
-            position..reader.position(),
-            header.base_offset()..header.next_offset(),
-        );
+        let bytes = position..reader.position();
+        let offsets = header.base_offset()..header.next_offset();
         let epoch = header.leader_epoch();
         let is_as_indexed = index
             .last_offset_of_batch_at(position)
@@ -314,7 +312,9 @@ fn find_intact_ranges_and_holes(
     size: u64,
 ) -> SegmentAnalysis {
     let mut contents = SegmentAnalysis::default();
-    let (mut position, mut offset, mut epoch) = (0, constraints.base, None);
+    let mut position = 0;
+    let mut offset = constraints.base;
+    let mut epoch = None;
     for run in runs {
         let follows = run.bytes.start == position;
         if !follows && offset >= constraints.recovery_point {

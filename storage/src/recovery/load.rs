@@ -126,7 +126,8 @@ fn check_segment_end_offsets(view: &LogView) -> Result<(), ReadError> {
         let Some(segment) = view.segment_at_index(at) else {
             continue;
         };
-        let (base, end) = (segment.base(), view.segment_end_offset(at));
+        let base = segment.base();
+        let end = view.segment_end_offset(at);
         let checked = if segment.index.is_none() {
             let found = read_sealed_end_offset(segment.segment, segment.size);
             found.and_then(|found| {
@@ -163,7 +164,8 @@ fn check_segment_end_offsets(view: &LogView) -> Result<(), ReadError> {
 fn read_sealed_end_offset(segment: &Segment, size: u64) -> Result<Offset, ScanError> {
     let open = |kind| segment.home().fs.open(&segment.path(kind), OpenMode::Read);
     let last_entry = || {
-        let (index, mut bytes) = (open(FileKind::OffsetIndex).ok()?, [0; OffsetEntry::SIZE]);
+        let index = open(FileKind::OffsetIndex).ok()?;
+        let mut bytes = [0; OffsetEntry::SIZE];
         index
             .read_at(
                 &mut bytes,
@@ -289,7 +291,8 @@ fn read_index(context: &LogContext, base: Offset, size: u64) -> Option<SegmentIn
             .read_verified(&kind.file_name(base), INDEX_BYTES_MAX)
             .ok()
     };
-    let (offsets, times) = (read(FileKind::OffsetIndex)?, read(FileKind::TimeIndex)?);
+    let offsets = read(FileKind::OffsetIndex)?;
+    let times = read(FileKind::TimeIndex)?;
     let limits = index_limits(&context.config.segment);
     let index = SegmentIndex::from_bytes(base, limits, &offsets, &times).ok()?;
     let is_within = index

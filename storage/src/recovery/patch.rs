@@ -89,7 +89,9 @@ impl HolePatch {
     }
 
     pub(crate) fn apply(&self, context: &LogContext) -> Result<(), OpenError> {
-        let (home, (hole, epoch), offsets) = (&context.home, &self.hole, &self.offsets);
+        let home = &context.home;
+        let (hole, epoch) = &self.hole;
+        let offsets = &self.offsets;
         let sync_names = || {
             home.fs
                 .sync_dir(&home.dir)

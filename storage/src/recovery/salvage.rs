@@ -182,10 +182,8 @@ fn is_intact_on_disk(home: &SegmentDir, base: Offset, size: u64) -> Result<bool,
     if !try_enable_direct_io(&*stored) {
         return Ok(true);
     }
-    let (mut cached, mut stored) = (
-        BatchReader::new(&*cached, size, 1 << 20),
-        BatchReader::new(&*stored, size, 1 << 20),
-    );
+    let mut cached = BatchReader::new(&*cached, size, 1 << 20);
+    let mut stored = BatchReader::new(&*stored, size, 1 << 20);
     stored.enable_direct_io();
     loop {
         match (cached.next(), stored.next()) {

@@ -236,7 +236,8 @@ impl ScannedSegment {
                 }
                 Err(error) => return Err(error),
             };
-            let (header, from) = (batch.header(), self.end.next_offset());
+            let header = batch.header();
+            let from = self.end.next_offset();
             // The CRC covers neither the base offset nor the leader epoch. For a synced batch, check the offset against the recovery
             // point and the epoch against the epoch checkpoint.
             let is_synced = (state.log_start..state.recovery_point).contains(&from);
@@ -472,7 +473,8 @@ fn finish_recovery(
     found: &LoadedLog,
     skips_index_and_snapshot: bool,
 ) -> Result<LogState, OpenError> {
-    let (home, log_end) = (&context.home, found.log_end);
+    let home = &context.home;
+    let log_end = found.log_end;
     let mut view = found.view();
     files::remove_snapshots_above(home, log_end)?;
     if !skips_index_and_snapshot {

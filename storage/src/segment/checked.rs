@@ -183,7 +183,8 @@ impl OffsetAndEpochChecker<'_> {
     }
 
     fn check_and_advance(&mut self, position: u64, header: &BatchHeader) -> bool {
-        let (base, last) = (header.base_offset(), header.last_offset());
+        let base = header.base_offset();
+        let last = header.last_offset();
         let is_in_place = match self.next {
             BatchBoundary::Indexed(entry) => entry.offset == last,
             BatchBoundary::After(_, next) => {

@@ -304,7 +304,8 @@ impl SegmentFile {
     /// truncated copy instead. If that path no longer refers to the linked file, nothing is done.
     pub(crate) fn truncate_to_size(&self, size: u64) -> Result<(), Fault> {
         let file = self.get_or_open().map_err(Fault::from_io_error)?;
-        let (fs, path) = (&*self.home.fs, self.home.path(self.base, FileKind::Log));
+        let fs = &*self.home.fs;
+        let path = self.home.path(self.base, FileKind::Log);
         match linked::classify_hard_links(&*file, &path).map_err(Fault::from_io_error)? {
             HardLinkStatus::Own => self.set_len(size).map_err(Fault::from_io_error),
             HardLinkStatus::Others => Ok(()),

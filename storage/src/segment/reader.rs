@@ -126,7 +126,8 @@ impl<'a> BatchReader<'a> {
         if self.end - self.start < HEADER_SIZE {
             self.refill_buffer()?;
         }
-        let (position, header) = (self.position, self.peek()?);
+        let position = self.position;
+        let header = self.peek()?;
         let is_valid = header.size() as u64 <= self.size - position
             && self.checksum_and_skip(header.size())? == Some(header.crc());
         if is_valid {
@@ -138,7 +139,8 @@ impl<'a> BatchReader<'a> {
 
     /// Advances past a batch whose header is in the buffer. Returns its computed CRC, or `None` if the file ends inside the batch.
     fn checksum_and_skip(&mut self, size: usize) -> Result<Option<u32>, ScanError> {
-        let (mut crc, mut left) = (Crc32c::new(), size - CRC_INPUT_START);
+        let mut crc = Crc32c::new();
+        let mut left = size - CRC_INPUT_START;
         self.advance(CRC_INPUT_START);
         while left > 0 {
             if self.start == self.end {
@@ -174,7 +176,8 @@ impl<'a> BatchReader<'a> {
         if let Some(size) = self.buffered_batch_size() {
             return Ok(Some(size));
         }
-        let (position, needed) = (self.position, self.peek()?.size());
+        let position = self.position;
+        let needed = self.peek()?.size();
         // A corrupt length must not cause a huge allocation, so check it against the file size, and verify a large batch's CRC first.
         if needed as u64 > self.size - position {
             return Ok(None);
@@ -255,8 +258,8 @@ mod tests {
         file.set_len(0).unwrap();
         write_all_at(&*file, bytes, 0).unwrap();
         let mut reader = BatchReader::new(&*file, bytes.len() as u64, 0);
-        let (mut skipper, mut found) =
-            (BatchReader::new(&*file, bytes.len() as u64, 0), Vec::new());
+        let mut skipper = BatchReader::new(&*file, bytes.len() as u64, 0);
+        let mut found = Vec::new();
         loop {
             let read = reader.next().map(|it| it.map(|batch| *batch.header()));
             assert_eq!(

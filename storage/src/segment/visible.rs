@@ -200,7 +200,8 @@ impl<'a> VisibleSegment<'a> {
         if self.size > 0 {
             let mut scan = self.scan_headers_from(0)?;
             while let Some((_, header)) = scan.next()? {
-                let (timestamp, offset) = (header.max_timestamp(), header.last_offset());
+                let timestamp = header.max_timestamp();
+                let offset = header.last_offset();
                 if header.record_count() > 0
                     && timestamp > max.map_or(WallMillis::NONE, |max| max.timestamp)
                 {

@@ -18,7 +18,8 @@ fn three_record_builder(codec: Compression) -> BatchBuilder {
     let mut builder = BatchBuilder::new().compression(codec, CompressionLevels::default());
     for age in [30, 10, 20] {
         let timestamp = WallMillis::from_millis(NOW.as_millis() - age);
-        let (key, value) = (Some(b"key".as_slice()), Some(b"the same value".as_slice()));
+        let key = Some(b"key".as_slice());
+        let value = Some(b"the same value".as_slice());
         builder
             .append(&NewRecord {
                 timestamp,
@@ -120,7 +121,8 @@ fn invalid_framing_or_a_nonzero_base_offset_is_refused() {
 /// fatal for the client.
 #[test]
 fn a_flipped_bit_is_reported_as_a_crc_error() {
-    let (good, crc_end) = (valid_batch(), 21);
+    let good = valid_batch();
+    let crc_end = 21;
     for at in crc_end..good.len() {
         let mut bad = good.clone();
         bad[at] ^= 0x10;

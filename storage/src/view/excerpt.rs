@@ -93,7 +93,8 @@ impl LogView {
                 source: ScanError::Io { position, source },
             })?;
 
-        let (mut end, mut max_timestamp) = (None, WallMillis::NONE);
+        let mut end = None;
+        let mut max_timestamp = WallMillis::NONE;
         for batch in Batches::new(records) {
             // The excerpt may become the only copy of these records, so check the CRC even if they were recently written.
             let Some(batch) = batch.ok().filter(crate::batch::BatchView::is_crc_valid) else {
@@ -135,11 +136,9 @@ impl LogView {
             .and_then(Result::ok)
             .ok_or_else(invalid)?;
         let base = first.header().base_offset().min(start);
-        let (mut segment_state, mut epochs, mut log_end) = (
-            ActiveSegmentState::new(base, &SegmentConfig::default()),
-            EpochCache::new(),
-            start,
-        );
+        let mut segment_state = ActiveSegmentState::new(base, &SegmentConfig::default());
+        let mut epochs = EpochCache::new();
+        let mut log_end = start;
         for batch in Batches::new(records) {
             let header = *batch.map_err(|_| invalid())?.header();
             add_batch_to_index(&mut segment_state.index, None, &header, segment_state.size);
@@ -176,7 +175,8 @@ impl LogView {
     /// Returns the total size of the batches in `offsets`, and the number of segments that hold them. Counts from the batch that holds
     /// `offsets.start` to the last batch below `offsets.end`. Returns `None` if a batch is lost or cannot be read.
     pub fn measure(&self, offsets: Range<Offset>) -> Option<(u64, usize)> {
-        let (mut bytes, mut segments) = (0, 0);
+        let mut bytes = 0;
+        let mut segments = 0;
         for range in self.locate_one_range_per_segment(offsets) {
             (bytes, segments) = (bytes + range.ok()?.len, segments + 1);
         }
@@ -244,14 +244,16 @@ impl LogView {
         from: Offset,
         now: WallMillis,
     ) -> Result<Vec<SegmentOutline>, ReadError> {
-        let (from, mut outlines) = (from.max(self.log_start), Vec::new());
+        let from = from.max(self.log_start);
+        let mut outlines = Vec::new();
         for (at, segment) in self
             .segments
             .iter()
             .enumerate()
             .skip(self.index_of_segment_containing(from))
         {
-            let (base, end) = (segment.base(), self.segment_end_offset(at));
+            let base = segment.base();
+            let end = self.segment_end_offset(at);
             if end <= from.max(base) {
                 continue;
             }

@@ -483,7 +483,8 @@ fn a_follower_copies_the_leaders_records_and_epochs() {
     }
     assert_eq!(contents(&follower), contents(&leader));
     for raw in 0..3 {
-        let (one, other) = (follower.view(), leader.view());
+        let one = follower.view();
+        let other = leader.view();
         assert_eq!(
             one.end_offset_for(epoch(raw)),
             other.end_offset_for(epoch(raw))
@@ -608,7 +609,8 @@ fn a_leader_epoch_without_records_survives_a_clean_close() {
 /// the batch twice.
 #[test]
 fn a_retry_is_recognised_after_reopening_a_log_without_local_records() {
-    let (bench, config) = (start_log_dir_on_empty_disk(), small_config());
+    let bench = start_log_dir_on_empty_disk();
+    let config = small_config();
     let sent = || producer_batch(9, 0, &["a", "b"], 1_000_000);
     let mut log = bench.create(key(0), &config).unwrap();
     append(&mut log, epoch(1), sent()).unwrap();

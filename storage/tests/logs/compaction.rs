@@ -47,7 +47,8 @@ fn the_latest_record_of_each_key_stays_at_its_offset() {
     append_keyed(&mut log, &[("once", Some("only"))]);
     append_until_roll(&mut log);
     commit_and_flush(&mut log, &bench);
-    let (before, end) = (read_records(&log), log.log_end());
+    let before = read_records(&log);
+    let end = log.log_end();
     let segments = segment_file_names(&bench).len();
     let report = clean_once(&mut log, &bench);
     let after = read_records(&log);
@@ -252,7 +253,8 @@ fn cleaning_changes_a_batch_only_by_removing_records() {
         clean_once(&mut log, &bench);
         let after = read_batches(&log);
         assert_eq!(after[0], before[0], "byte for byte");
-        let ((was, _), (is, bytes)) = (&before[1], &after[1]);
+        let (was, _) = &before[1];
+        let (is, bytes) = &after[1];
         assert_eq!(
             (is.base_offset(), is.last_offset()),
             (was.base_offset(), was.last_offset())
@@ -707,7 +709,8 @@ fn replaced_segment_files_are_closed_before_cleaning_ends() {
             .filter(|name| name.to_string_lossy().ends_with(" (deleted)"))
             .count()
     };
-    let (mut most, mut swaps) = (0, 0);
+    let mut most = 0;
+    let mut swaps = 0;
     clean_with(&mut log, &bench, &cleaner_tools(), |log, _, _| {
         most = most.max(removed());
         swaps += u32::from(log.serve_cleaner());
@@ -843,7 +846,8 @@ fn compaction_and_retention_work_on_the_same_log() {
         }
     });
     assert!(matches!(result, Err(CleanError::Aborted)), "{result:?}");
-    let (start, before) = (log.log_start(), read_records(&log));
+    let start = log.log_start();
+    let before = read_records(&log);
     assert!(start > offset(0));
     clean_once(&mut log, &bench);
     assert_eq!(

@@ -73,7 +73,8 @@ impl PossibleLogContents {
         log: &PartitionLog,
         seed: u64,
     ) {
-        let (start, end) = (log.log_start().get(), log.log_end().get());
+        let start = log.log_start().get();
+        let end = log.log_end().get();
         assert!(
             end >= self.flushed,
             "seed {seed}: ends at {end}, flushed {}",
@@ -131,7 +132,8 @@ fn random_config(rng: &mut Rng) -> Arc<LogConfig> {
 
 /// Invariant R6: checks that the log reports the right epoch for each batch, and the right end offset for each epoch.
 fn assert_epoch_cache_matches_batches(log: &PartitionLog, seed: u64) {
-    let (view, batches) = (log.view(), batch_epochs(log));
+    let view = log.view();
+    let batches = batch_epochs(log);
     for (at, (base, epoch)) in batches.iter().enumerate() {
         let first = (*base).max(view.log_start());
         assert_eq!(view.epoch_at(first), Some(*epoch), "seed {seed}, at {base}");
@@ -171,7 +173,8 @@ fn truncate_at_random(
     rng: &mut Rng,
     bench: &Bench,
 ) {
-    let (start, end) = (log.log_start().get(), log.log_end().get());
+    let start = log.log_start().get();
+    let end = log.log_end().get();
     let back = i64::try_from(rng.below(20)).unwrap();
     let target = Offset::from_wire((end - back).max(start)).unwrap();
     let Ok(end) = log.truncate_to(target, arrival().now) else {

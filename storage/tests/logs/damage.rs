@@ -42,7 +42,8 @@ fn producer_stamp(sequence: Option<i32>) -> ProducerStamp {
 /// commit. Most keys repeat, so that compaction has records to remove.
 fn append_plain_and_txn_batches(log: &mut PartitionLog) {
     for round in 0..7_u16 {
-        let (leader, time) = (epoch(1 + round / 3), 1_000_000 + 10 * i64::from(round));
+        let leader = epoch(1 + round / 3);
+        let time = 1_000_000 + 10 * i64::from(round);
         let own = format!("key {round}");
         append(
             log,
@@ -118,7 +119,9 @@ fn read_batches(
     view: &LogView,
     offsets: Range<Offset>,
 ) -> Result<(Vec<Vec<u8>>, AbortedRanges), ReadError> {
-    let (mut batches, mut aborted, mut at) = (Vec::new(), BTreeSet::new(), offsets.start);
+    let mut batches = Vec::new();
+    let mut aborted = BTreeSet::new();
+    let mut at = offsets.start;
     while at < offsets.end {
         let wants_copy = at.get() % 2 == 0;
         let range = view.verify(at, view.locate(at, read_limits(200))?, wants_copy)?;
@@ -132,7 +135,8 @@ fn read_batches(
                 .map(|txn| (txn.first_offset, txn.last_offset)),
         );
         for batch in Batches::new(&range.read_to_vec().unwrap()) {
-            let (batch, was) = (batch.unwrap(), at);
+            let batch = batch.unwrap();
+            let was = at;
             at = batch.header().next_offset();
             assert!(at > was);
             if batch.header().record_count() > 0 || batch.header().producer_id().is_some() {
@@ -911,14 +915,17 @@ fn a_sequential_reader_verifies_each_batch_once_even_without_index_entries() {
 #[test]
 fn a_scrub_and_an_offline_check_find_damage_in_batches_that_were_never_read() {
     let root = tempfile::tempdir().unwrap();
-    let (fs, config): (Arc<dyn Fs>, _) = (Arc::new(StdFs), small_config());
+    let fs: Arc<dyn Fs> = Arc::new(StdFs);
+    let config = small_config();
     let bench = start(fs.clone(), root.path()).unwrap();
     let mut log = bench.create(key(0), &config).unwrap();
     append_many(&mut log, 30);
     let size = log.view().size_bytes();
     bench.close(log);
     let scrub = |step: &dyn Fn(Offset) -> Option<ottla_storage::Scrubbed>| {
-        let (mut next, mut bytes, mut damaged_count) = (Some(Offset::ZERO), 0, 0);
+        let mut next = Some(Offset::ZERO);
+        let mut bytes = 0;
+        let mut damaged_count = 0;
         while let Some(from) = next {
             let scrubbed = step(from)?;
             (next, bytes) = (scrubbed.next, bytes + scrubbed.bytes);

@@ -1008,11 +1008,10 @@ fn a_removal_waits_for_a_running_recovery_scan() {
         append_many(&mut bench.create(key(partition), &config).unwrap(), 3);
     }
     drop(bench);
-    let (events, clock) = (
-        Arc::new(LogRemovingEventListener::default()),
-        Arc::new(TestClock::default()),
-    );
-    let (for_dir, for_events) = (Arc::clone(&clock), Arc::clone(&events));
+    let events = Arc::new(LogRemovingEventListener::default());
+    let clock = Arc::new(TestClock::default());
+    let for_dir = Arc::clone(&clock);
+    let for_events = Arc::clone(&events);
     let path = Path::new(DATA_DIR).to_owned();
     let mut options = LogDirOptions::new(path, Arc::new(disk.mount()), for_dir, for_events, 1);
     options.tuning = Tuning {

@@ -25,7 +25,8 @@ fn recover_and_open_log(disk: &SimDisk, config: &Arc<LogConfig>) -> (Arc<Bench>,
 /// would report both records as durable without a sync, and a power failure could lose an acknowledged record.
 #[test]
 fn a_write_that_overlaps_a_flush_is_synced_by_the_next() {
-    let (disk, config) = (SimDisk::new(), small_config());
+    let disk = SimDisk::new();
+    let config = small_config();
     let (bench, mut log) = recover_and_open_log(&disk, &config);
     append_many(&mut log, 1);
     log.request_flush();
@@ -54,7 +55,8 @@ fn a_large_sync_may_take_longer_before_the_disk_counts_as_hung() {
     for (bytes, age_ms) in [(640_000, 30), (1, 50)] {
         append_values(&mut log, epoch(1), &[&"x".repeat(bytes)]);
         log.request_flush();
-        let (observer, (tell, age)) = (Arc::clone(&bench), sync_channel(1));
+        let observer = Arc::clone(&bench);
+        let (tell, age) = sync_channel(1);
         disk.during_next_sync(move || {
             observer.clock.advance(Duration::from_millis(50));
             tell.send(observer.dir.oldest_call_age()).unwrap();
@@ -110,7 +112,8 @@ fn after_a_slow_flush_the_queued_jobs_run_before_the_next_flush() {
 #[test]
 fn a_flush_during_a_truncation_keeps_leader_epochs_consistent_with_records() {
     for seed in 0..200 {
-        let (disk, config) = (SimDisk::new(), small_config());
+        let disk = SimDisk::new();
+        let config = small_config();
         let (bench, mut log) = recover_and_open_log(&disk, &config);
         append_values(&mut log, epoch(1), &["kept"]);
         append_values(&mut log, epoch(2), &["cut"]);
@@ -152,10 +155,8 @@ fn create_unflushed_logs(
 /// Simulates a power failure, runs recovery, and returns the log end offsets of the partitions `0..count`.
 fn crash_and_read_log_ends(disk: &SimDisk, count: u32, seed: u64) -> Vec<i64> {
     disk.crash(seed);
-    let (bench, config) = (
-        start(Arc::new(disk.mount()), Path::new("/data")).unwrap(),
-        Arc::default(),
-    );
+    let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
+    let config = Arc::default();
     bench.recover(&config);
     let end = |partition| {
         bench
@@ -169,7 +170,8 @@ fn crash_and_read_log_ends(disk: &SimDisk, count: u32, seed: u64) -> Vec<i64> {
 
 /// Runs `work`, and returns how many asynchronous write-backs (`File::start_sync`) it started before its first blocking sync.
 fn count_write_backs_before_first_sync(disk: &SimDisk, work: impl FnOnce()) -> u64 {
-    let (same_disk, (tell, counts)) = (disk.clone(), sync_channel(1));
+    let same_disk = disk.clone();
+    let (tell, counts) = sync_channel(1);
     let before = disk.counts().started_syncs;
     disk.during_next_sync(move || tell.send(same_disk.counts()).unwrap());
     work();

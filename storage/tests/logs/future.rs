@@ -62,7 +62,8 @@ impl SourceAndDestinationDirs {
 
 fn apply_random_operation(log: &mut PartitionLog, bench: &Bench, rng: &mut Rng) {
     let at = |rng: &mut Rng, log: &PartitionLog| {
-        let (start, end) = (log.log_start().get(), log.log_end().get());
+        let start = log.log_start().get();
+        let end = log.log_end().get();
         let span = u64::try_from(end - start).unwrap();
         offset(u32::try_from(start).unwrap() + u32::try_from(rng.below(span + 1)).unwrap())
     };
@@ -113,7 +114,8 @@ fn a_log_that_changes_during_a_move_keeps_its_records_and_state() {
         }
         log.assign_epoch(epoch(3));
         let bounds = (log.log_start(), log.log_end());
-        let (records, view) = (contents(&log), log.view());
+        let records = contents(&log);
+        let view = log.view();
         let producers = log.producers().encode();
         let mut log = dirs.finish_move(log, future).unwrap();
         assert_eq!((log.log_start(), log.log_end()), bounds, "seed {seed}");

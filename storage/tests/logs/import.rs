@@ -75,7 +75,8 @@ impl ImportFixture {
     }
 
     fn open_imported_log(&self, state: Option<LogState>) -> (Bench, PartitionLog) {
-        let (fs, data): (Arc<dyn Fs>, _) = (Arc::new(StdFs), self.root.path().join("data"));
+        let fs: Arc<dyn Fs> = Arc::new(StdFs);
+        let data = self.root.path().join("data");
         if let Some(state) = state {
             Journal::open(&fs, &data)
                 .unwrap()

@@ -69,7 +69,8 @@ proptest! {
         let config = small_config();
         let mut log = bench.create(key(0), &config).unwrap();
         let mut model = ExpectedLog::default();
-        let (mut leader, mut number) = (0_u16, 0);
+        let mut leader = 0_u16;
+        let mut number = 0;
         for step in steps {
             match step {
                 LogOperation::Append { records } => {

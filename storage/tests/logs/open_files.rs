@@ -390,7 +390,8 @@ fn a_small_log_gets_no_index_or_snapshot_files_if_its_directory_has_many_logs() 
     let mut log = bench.create(key(0), &config).unwrap();
     send(&mut log, 0);
     bench.settle();
-    let (files, before) = (bench.files(), disk.counts());
+    let files = bench.files();
+    let before = disk.counts();
     bench.close(log);
     let after = disk.counts();
     assert_eq!(

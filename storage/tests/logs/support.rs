@@ -110,7 +110,8 @@ pub fn start_with(
 ) -> Result<Bench, StartError> {
     let clock = Arc::new(TestClock::default());
     let events = Arc::new(EventRecorder::default());
-    let (for_dir, for_events) = (Arc::clone(&clock), Arc::clone(&events));
+    let for_dir = Arc::clone(&clock);
+    let for_events = Arc::clone(&events);
     let mut options = LogDirOptions::new(path.to_owned(), Arc::clone(&fs), for_dir, for_events, 1);
     options.new_id = DirectoryId::new(Uuid::from_u128(77));
     options.tuning = Tuning {

@@ -185,7 +185,8 @@ fn is_abort_marker(batch: &BatchView<'_>) -> Option<bool> {
 fn offsets_seen_by_consumer(log: &PartitionLog, bytes_max: u64) -> Vec<Offset> {
     let view = log.view();
     let upper_bound = view.last_stable_offset(view.log_end());
-    let (mut at, mut seen) = (view.log_start(), Vec::new());
+    let mut at = view.log_start();
+    let mut seen = Vec::new();
     while at < upper_bound {
         let range = view
             .read(
@@ -200,7 +201,8 @@ fn offsets_seen_by_consumer(log: &PartitionLog, bytes_max: u64) -> Vec<Offset> {
         let mut skipped = BTreeSet::new();
         assert!(!range.is_empty(), "nothing at {at}");
         for batch in Batches::new(&range.read_to_vec().unwrap()).map(Result::unwrap) {
-            let (header, producer) = (batch.header(), batch.header().producer_id().unwrap());
+            let header = batch.header();
+            let producer = batch.header().producer_id().unwrap();
             let begun = coming.extract_if(.., |txn| txn.first_offset <= header.last_offset());
             skipped.extend(begun.map(|txn| txn.producer_id));
             if header.attributes().is_control() {
@@ -219,7 +221,9 @@ fn offsets_seen_by_consumer(log: &PartitionLog, bytes_max: u64) -> Vec<Offset> {
 /// Computes the expected results by scanning the batches and markers, without the transaction index. Returns the offsets of the committed
 /// records below the last stable offset, and the last stable offset itself.
 fn scan_for_committed_records(log: &PartitionLog) -> (Vec<Offset>, Offset) {
-    let (view, mut open, mut committed) = (log.view(), BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    let view = log.view();
+    let mut open = BTreeMap::<_, Vec<_>>::new();
+    let mut committed = Vec::new();
     let mut at = view.log_start();
     while at < view.log_end() {
         let bytes = view
@@ -228,7 +232,8 @@ fn scan_for_committed_records(log: &PartitionLog) -> (Vec<Offset>, Offset) {
             .read_to_vec()
             .unwrap();
         for batch in Batches::new(&bytes).map(Result::unwrap) {
-            let (header, producer) = (batch.header(), batch.header().producer_id().unwrap());
+            let header = batch.header();
+            let producer = batch.header().producer_id().unwrap();
             if !header.attributes().is_control() {
                 open.entry(producer)
                     .or_default()
@@ -383,7 +388,8 @@ fn r7_s8_consumers_see_the_committed_records_and_no_others() {
 /// `has-aborted-transactions`. The retried job then deleted that file, so consumers received an aborted record.
 #[test]
 fn s8_aborted_transactions_survive_roll_jobs_that_finish_out_of_order() {
-    let (disk, config) = (SimDisk::new(), config());
+    let disk = SimDisk::new();
+    let config = config();
     let bench = start(Arc::new(disk.mount()), Path::new(DATA)).unwrap();
     let mut log = bench.create(key(0), &config).unwrap();
     let roll = |log: &mut PartitionLog, producer| {

@@ -224,7 +224,8 @@ fn record_types_are_kafkas() {
     for data in schema::read_data(&schema_directory()) {
         let valid = data.versioned().valid;
         let row = data.record.map(|record| {
-            let (key, value) = (&data.messages[0].root().name, &data.messages[1].root().name);
+            let key = &data.messages[0].root().name;
+            let value = &data.messages[1].root().name;
             format!("{record} {key} {value} {} {}", valid.min, valid.max)
         });
         assert!(row.iter().all(|row| theirs.contains(row)), "{row:?}");

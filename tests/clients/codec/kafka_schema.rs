@@ -352,7 +352,8 @@ fn clipped(value: &Value, within: Versions) -> Option<Versions> {
             None => (text.parse().unwrap(), text.parse().unwrap()),
         },
     };
-    let (min, max) = (within.min.max(min), within.max.min(max));
+    let min = within.min.max(min);
+    let max = within.max.min(max);
     (min <= max).then_some(Versions { min, max })
 }
 

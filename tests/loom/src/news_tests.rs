@@ -26,7 +26,8 @@ fn race(patience: usize) -> (u64, bool) {
     let news = Arc::new(News::new(patience));
     let views = Arc::new([AtomicU64::new(0), AtomicU64::new(0)]);
     let writers = [0, 1].map(|partition: usize| {
-        let (news, views) = (news.clone(), views.clone());
+        let news = news.clone();
+        let views = views.clone();
         thread::spawn(move || {
             views[partition].store(1, Ordering::Release);
             let _ = news.note(partition, 1);

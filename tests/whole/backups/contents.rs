@@ -164,7 +164,8 @@ fn the_status_names_a_transaction_that_holds_uploads_up() {
 fn topics_that_are_created_during_a_backup_do_not_spoil_it() {
     let lab = lab_with(&["remote.log.manager.copy.max.bytes.per.second=100000"]);
     create(&lab, &[1], &ALL_REMOTE[..1]);
-    let (record, mut count) = ("x".repeat(200_000), 0);
+    let record = "x".repeat(200_000);
+    let mut count = 0;
     lab.run("produce t", &record);
     back_up(&lab);
     lab.run("produce t", &record);
@@ -181,7 +182,8 @@ fn topics_that_are_created_during_a_backup_do_not_spoil_it() {
 /// The mirror followed the source's log start at once, in spite of `--keep-records`.
 #[test]
 fn a_standby_is_restored_or_recovered_with_its_mirror_paused() {
-    let (source, mut standby) = (Lab::start(), lab_with(&[]));
+    let source = Lab::start();
+    let mut standby = lab_with(&[]);
     source.run("topic create t -p 1", "");
     source.run("produce t", "1\n");
     standby.run(

@@ -163,10 +163,8 @@ fn brokers_with_two_copies_of_the_store_upload_nothing() {
         lab.stop(id);
     }
     copy_directory(&lab.path("store"), &lab.path("copy"));
-    let (usual, url) = (
-        lab.commands[2].clone(),
-        format!("remote.storage.url=file://{}", lab.path("copy").display()),
-    );
+    let usual = lab.commands[2].clone();
+    let url = format!("remote.storage.url=file://{}", lab.path("copy").display());
     lab.commands[2] = usual.clone().arguments(["--config", &url]);
     lab.start_all();
     create(&lab, &[3, 1], &ALL_REMOTE);

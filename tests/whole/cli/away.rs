@@ -104,7 +104,8 @@ fn deletion(error_code: ErrorCode) -> DeleteGroupsResponse<'static> {
 #[test]
 fn a_lag_that_nobody_knows_is_not_zero_and_hides_no_other() {
     let broker = Fake::bind();
-    let (address, gone) = (broker.address(), free_address());
+    let address = broker.address();
+    let gone = free_address();
     broker.serve(APIS, move |header, _, writer| {
         let version = header.version;
         match header.api {
@@ -177,7 +178,8 @@ fn a_read_whose_answer_got_lost_is_asked_again() {
 #[test]
 fn a_coordinator_that_is_away_keeps_no_other_group_from_being_deleted() {
     let broker = Fake::bind();
-    let (address, gone) = (broker.address(), free_address());
+    let address = broker.address();
+    let gone = free_address();
     broker.serve(APIS, move |header, body, writer| {
         let version = header.version;
         match header.api {
@@ -244,7 +246,8 @@ fn a_group_that_the_first_try_deleted_is_deleted() {
 #[test]
 fn a_broker_that_has_just_died_is_asked_until_it_is_not_listed_any_more() {
     let broker = Fake::bind();
-    let (address, gone) = (broker.address(), free_address());
+    let address = broker.address();
+    let gone = free_address();
     let asked = AtomicU32::new(0);
     broker.serve(APIS, move |header, _, writer| {
         let version = header.version;

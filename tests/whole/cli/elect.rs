@@ -146,7 +146,8 @@ fn a_conflict_lasts_until_an_operator_chooses_a_log() {
 #[test]
 fn a_replica_with_an_abandoned_epoch_is_not_recommended() {
     // The controller is a fourth node, so that any brokers may fail. It does not fence those that the test suspends.
-    let (mut lab, peers) = (Lab::three(), format!("9@{}", free_address()));
+    let mut lab = Lab::three();
+    let peers = format!("9@{}", free_address());
     let patient = ["--config", "broker.session.timeout.ms=120000"];
     let _controller = NodeCommand::new(OTTLA)
         .arguments(["node", "start", "--http", "127.0.0.1:0", "--data"])

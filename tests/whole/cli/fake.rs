@@ -64,7 +64,8 @@ impl Fake {
         );
         thread::spawn(move || {
             for connection in self.0.incoming() {
-                let (connection, answer) = (connection.unwrap(), Arc::clone(&answer));
+                let connection = connection.unwrap();
+                let answer = Arc::clone(&answer);
                 thread::spawn(move || while serve_one(&connection, &*answer).is_some() {});
             }
         });
@@ -82,7 +83,9 @@ fn serve_one(
     connection.read_exact(&mut request).ok()?;
     let mut reader = Reader::new(&request);
     let header = RequestHeader::decode(&mut reader).unwrap();
-    let (api, version, id) = (header.api, header.version, header.correlation_id);
+    let api = header.api;
+    let version = header.version;
+    let id = header.correlation_id;
     let mut reply = Reply::Closed;
     let frame = encode_response(api, version, id, |writer| {
         reply = answer(&header, &mut reader, writer);

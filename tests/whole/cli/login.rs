@@ -231,7 +231,8 @@ fn write_token(lab: &Lab) {
     let key = EcdsaKeyPair::generate_pkcs8(&ES256, &random).unwrap();
     let key = EcdsaKeyPair::from_pkcs8(&ES256, key.as_ref()).unwrap();
     let (x, y) = key.public_key().as_ref()[1..].split_at(32);
-    let (x, y) = (BASE64.encode(x), BASE64.encode(y));
+    let x = BASE64.encode(x);
+    let y = BASE64.encode(y);
     let public = json!({"kty": "EC", "crv": "P-256", "kid": "k", "x": x, "y": y});
     lab.write("jwks.json", json!({"keys": [public]}).to_string());
     let now = jiff::Timestamp::now().as_second();

@@ -124,7 +124,8 @@ fn a_profile_that_cannot_be_used_stops_the_command() {
         .assert_failed(&["true or false"]);
     lab.home("profile use q").assert_failed(&["no profile q"]);
     // Without a terminal and --yes, this command would not connect anywhere.
-    let (line, file) = ("topic delete t", "config/ottla/profiles/p.conf");
+    let line = "topic delete t";
+    let file = "config/ottla/profiles/p.conf";
     lab.write(file, "");
     lab.home(line).assert_failed(&["names no brokers"]);
     lab.write(file, "\nbootstrp = a:1\n");
@@ -136,7 +137,8 @@ fn a_profile_that_cannot_be_used_stops_the_command() {
 
 #[test]
 fn a_saved_password_is_private_and_stays_with_its_cluster_and_user() {
-    let (lab, plain) = (secured(&[]), Lab::start());
+    let lab = secured(&[]);
+    let plain = Lab::start();
     let address = lab.address(1);
     let create =
         format!("profile create p -b {address} --tls-ca ca.pem --user admin --save-password");

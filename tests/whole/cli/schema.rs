@@ -237,10 +237,8 @@ fn references_are_followed_in_every_format() {
             ),
             outer,
         );
-        let (produce, value) = (
-            format!("produce {format} --value-schema {format}"),
-            r#"{"m":{"c":5}}"#,
-        );
+        let produce = format!("produce {format} --value-schema {format}");
+        let value = r#"{"m":{"c":5}}"#;
         lab.run(&produce, value);
         lab.try_run(&produce, r#"{"m":{"c":"five"}}"#)
             .assert_said(1, &["line 1"]);
@@ -271,7 +269,8 @@ fn a_nested_message_with_a_disputed_index_gets_a_warning_in_both_directions() {
 
 #[test]
 fn an_outside_registry_gets_its_own_login_and_never_the_clusters() {
-    let (lab, other) = (Lab::start(), secured(&[]));
+    let lab = Lab::start();
+    let other = secured(&[]);
     let url = format!("http://{}", http_address(other.node(1), "http"));
     other
         .try_admin(&format!("schema list --registry {url}"), "")

@@ -81,7 +81,8 @@ struct World {
 impl Broker {
     pub(crate) fn start(script: Script) -> Self {
         let fake = Fake::bind();
-        let (address, apis) = (fake.address(), script.apis);
+        let address = fake.address();
+        let apis = script.apis;
         let world = Arc::new(World {
             script,
             counts: Mutex::default(),

@@ -70,7 +70,8 @@ fn a_partition_without_a_leader_holds_up_none_that_a_group_gives_with_it() {
 /// The question for metadata was waited for by who sends heartbeats and looks for signals.
 #[test]
 fn a_broker_that_does_not_answer_holds_up_no_heartbeat_and_no_signal() {
-    let (is_refused, is_unheard) = (AtomicBool::new(false), Arc::new(AtomicBool::new(false)));
+    let is_refused = AtomicBool::new(false);
+    let is_unheard = Arc::new(AtomicBool::new(false));
     let unheard = Arc::clone(&is_unheard);
     let broker = broker(vec![Some(batch(0, "a"))], move |api, n| match api {
         // The question for metadata that this leads to has no answer.

@@ -337,7 +337,8 @@ fn the_directory_of_another_node_is_refused() {
     for id in [1, 2] {
         lab.take(id).kill().unwrap();
     }
-    let (of_one, of_two) = (lab.data(1), lab.data(2));
+    let of_one = lab.data(1);
+    let of_two = lab.data(2);
     let aside = lab.path("aside");
     fs::rename(&of_one, &aside).unwrap();
     fs::rename(&of_two, &of_one).unwrap();

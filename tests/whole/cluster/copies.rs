@@ -6,7 +6,8 @@ use crate::lab::{IDS, Lab, assert_says, at, copy_directory, free_address, named}
 
 /// A running cluster with one record in `billing`, and a lab with copies of its data directories at other addresses.
 fn original_and_copy() -> (Lab, Lab) {
-    let (mut original, copy) = (Lab::start_three(), Lab::three());
+    let mut original = Lab::start_three();
+    let copy = Lab::three();
     original.until_live(&IDS);
     assert_eq!(original.create(1, "billing"), ErrorCode::None);
     original.run("produce billing", "one\n");

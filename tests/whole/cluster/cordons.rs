@@ -35,7 +35,8 @@ fn a_broker_is_cordoned_and_released_at_run_time() {
 #[test]
 fn a_cordon_from_the_start_holds_until_one_at_run_time_replaces_it() {
     let mut lab = Lab::alone();
-    let (first, second) = (lab.data(1), lab.path("second"));
+    let first = lab.data(1);
+    let second = lab.path("second");
     let path = second.to_str().unwrap();
     let flags = ["--data", path, "-c", &format!("cordoned.log.dirs={path}")];
     lab.commands[0] = lab.commands[0].clone().arguments(flags);

@@ -42,7 +42,8 @@ impl Lab {
 fn after_all_nodes_crashed_the_most_complete_log_leads() {
     let mut lab = Lab::start_three();
     let replicas = lab.fill(2);
-    let (last_leader, follower) = (replicas[0], replicas[1]);
+    let last_leader = replicas[0];
+    let follower = replicas[1];
     lab.take(follower).kill().unwrap();
     until("the follower is out of the ISR", || {
         lab.whole("t").is_none()
@@ -95,7 +96,8 @@ fn beside_a_durable_topic_two_of_three_crashed_nodes_serve_the_committed_offsets
 fn an_operator_elects_the_replica_that_answers_or_names_one() {
     let mut lab = Lab::start_three();
     let replicas = lab.fill(2);
-    let (first, second) = (replicas[0], replicas[1]);
+    let first = replicas[0];
+    let second = replicas[1];
     lab.stop(second);
     lab.take(first).kill().unwrap();
     lab.spawn(second);

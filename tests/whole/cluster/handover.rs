@@ -37,7 +37,8 @@ fn preferred_elections_a_drain_and_a_move_lose_no_record() {
     let is_over = AtomicBool::new(false);
     let acknowledged: Vec<_> = thread::scope(|scope| {
         let writers = [1, 2, 3].map(|id| {
-            let (lab, is_over) = (&lab, &is_over);
+            let lab = &lab;
+            let is_over = &is_over;
             scope.spawn(move || write(lab, id, is_over))
         });
         let changes = scope.spawn(|| change_leaders(&lab)).join();

@@ -103,7 +103,8 @@ fn a_survivor_that_rejoins_brings_its_longer_logs_and_newer_topics() {
     lab.recover(1, "--yes")
         .assert_failed(&["still has a majority"]);
     let through = |id: usize| format!("--yes --rejoin {}", lab.quorum[id - 1]);
-    let (through_1, through_2) = (through(1), through(2));
+    let through_1 = through(1);
+    let through_2 = through(2);
     lab.recover(1, &through_2)
         .assert_failed(&["has not been recovered"]);
     lab.run("produce early", "two\n");

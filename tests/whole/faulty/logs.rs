@@ -27,7 +27,8 @@ fn a_follower_that_has_deleted_too_much_copies_the_records_again() {
             lab.stop(id);
         }
         for name in ["t-0", "partition-journal", ".kafka_cleanshutdown"] {
-            let (from, to) = (lab.data(2).join(name), lab.data(12).join(name));
+            let from = lab.data(2).join(name);
+            let to = lab.data(12).join(name);
             drop(fs::remove_dir_all(&to));
             fs::rename(from, to).unwrap();
         }

@@ -15,7 +15,8 @@ use crate::repair::{create, until_in_sync};
 
 /// Three nodes, the gate in front of the third one's quorum port, and the address behind it.
 fn gated() -> (Lab, Gate, SocketAddr) {
-    let (mut lab, behind) = (Lab::three(), free_address());
+    let mut lab = Lab::three();
+    let behind = free_address();
     let gate = Gate::open(lab.quorum[2], behind);
     lab.add_flags(3, &["--quorum-listen", &behind.to_string()]);
     lab.start_all();
@@ -59,7 +60,8 @@ fn a_controller_that_hears_no_broker_hands_over() {
 
 #[test]
 fn a_leader_that_its_followers_cannot_reach_loses_its_partitions_and_returns() {
-    let (mut lab, front) = (Lab::three(), free_address());
+    let mut lab = Lab::three();
+    let front = free_address();
     lab.add_flags(3, &["--advertise", &front.to_string()]);
     lab.start_all();
     let gate = Gate::open(front, lab.address(3));
@@ -84,7 +86,8 @@ fn a_leader_that_its_followers_cannot_reach_loses_its_partitions_and_returns() {
 /// R14. Sidelining cut off what such a leader had acknowledged, and it went on acknowledging while it stopped.
 #[test]
 fn an_unreachable_leader_keeps_its_partition_until_its_followers_have_its_records() {
-    let (mut lab, front) = (Lab::three(), free_address());
+    let mut lab = Lab::three();
+    let front = free_address();
     lab.add_flags(3, &["--advertise", &front.to_string()]);
     lab.start_all();
     let gate = Gate::open(front, lab.address(3));
@@ -128,7 +131,8 @@ fn an_unreachable_leader_keeps_its_partition_until_its_followers_have_its_record
 /// Writes with `acks=all` waited for `replica.lag.time.max.ms`, and health said "healthy" meanwhile.
 #[test]
 fn a_follower_replaces_a_connection_that_a_firewall_has_forgotten() {
-    let (mut lab, front) = (Lab::three(), free_address());
+    let mut lab = Lab::three();
+    let front = free_address();
     lab.add_flags(3, &["--advertise", &front.to_string()]);
     // No other timeout ends the wait.
     for setting in [

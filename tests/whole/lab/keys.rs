@@ -86,7 +86,8 @@ impl Authority {
 impl Identity {
     /// As `openssl req -x509` makes it: marked as an authority.
     pub(crate) fn self_signed(name: &str) -> Self {
-        let (mut parameters, key) = (parameters(name), KeyPair::generate().unwrap());
+        let mut parameters = parameters(name);
+        let key = KeyPair::generate().unwrap();
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let certificate = parameters.self_signed(&key).unwrap();
         Self { certificate, key }

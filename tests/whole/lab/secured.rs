@@ -26,8 +26,10 @@ impl Lab {
     /// - `other-ca.pem`, and `stranger.pem`, which that authority has signed;
     /// - `admin.txt`, the password as Windows saves it, and `secret.txt`, a secret for nodes.
     pub(crate) fn with_keys(mut self) -> Self {
-        let (ours, other) = (Authority::new("ours"), Authority::new("other"));
-        let (carol, stranger) = (ours.issue("carol"), other.issue("stranger"));
+        let ours = Authority::new("ours");
+        let other = Authority::new("other");
+        let carol = ours.issue("carol");
+        let stranger = other.issue("stranger");
         self.write("ca.pem", ours.pem());
         self.write("node.pem", ours.issue("node").pem());
         self.write("carol.pem", carol.certificate.pem());

@@ -67,7 +67,8 @@ fn a_deny_on_a_subject_is_not_taken_for_a_fence() {
 
 #[test]
 fn an_allow_comes_with_its_denies_and_the_audit_log_names_every_change() {
-    let (source, mut target) = (guarded(), Lab::alone());
+    let source = guarded();
+    let mut target = Lab::alone();
     target.listen(
         "PLAINTEXT",
         &[
@@ -199,10 +200,8 @@ fn the_source_cannot_change_the_rights_of_a_moved_application() {
 
 #[test]
 fn no_topic_arrives_while_its_denies_cannot_be_read() {
-    let (source, target) = (
-        super::node(&[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]),
-        guarded(),
-    );
+    let source = super::node(&[AUTHORIZER, "allow.everyone.if.no.acl.found=true"]);
+    let target = guarded();
     source.run("topic create t", "");
     target.run(&create(&source, ""), "");
     // With an ACL on the cluster, the mirror may no longer read the quotas.

@@ -108,10 +108,8 @@ fn a_recovered_source_changes_nothing_until_it_is_accepted() {
 
 #[test]
 fn verify_allows_for_compaction_but_finds_a_key_whose_tombstone_was_missed() {
-    let (source, target) = (
-        node(&["log.cleaner.backoff.ms=20"]),
-        node(&["log.cleaner.backoff.ms=3600000"]),
-    );
+    let source = node(&["log.cleaner.backoff.ms=20"]);
+    let target = node(&["log.cleaner.backoff.ms=3600000"]);
     source.run("topic create t -p 1 -c cleanup.policy=compact -c delete.retention.ms=1 -c segment.ms=1 -c min.cleanable.dirty.ratio=0", "");
     source.run("produce t -K :", "other:first\nkey:old\n");
     target.run(&create(&source, "--allow-missed-deletes"), "");

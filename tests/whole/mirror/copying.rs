@@ -68,7 +68,8 @@ fn only_the_mirror_changes_its_topics_and_it_copies_every_byte() {
 
 #[test]
 fn replicas_follow_a_mirror_across_a_pause_a_new_log_start_and_a_failover() {
-    let (source, mut target) = (source(), Lab::start_three());
+    let source = source();
+    let mut target = Lab::start_three();
     target.run("cluster health --wait --brokers 3", "");
     target.run(&create(&source, "--no-groups"), "");
     await_partition(&target, "end_offset", 2);
@@ -157,7 +158,8 @@ fn acls_and_quotas_follow_the_source_but_fences_and_local_ones_do_not() {
 
 #[test]
 fn a_mirror_that_cannot_work_is_refused_and_leaves_nothing_behind() {
-    let (source, target) = (source(), node(&[]));
+    let source = source();
+    let target = node(&[]);
     source.run("topic create other", "");
     target.run("topic create t", "");
     for (line, words) in [

@@ -52,7 +52,8 @@ fn a_broken_mirror_shows_everywhere_and_blocks_no_restart() {
 /// A partition that waited for ever never counted as trouble.
 #[test]
 fn a_mirror_that_waits_at_a_lost_batch_is_stalled() {
-    let (mut source, target) = (node(&[]), node(&[]));
+    let mut source = node(&[]);
+    let target = node(&[]);
     fill(&source, &[1]);
     source.stop(1);
     damage(&source, 1, &[60]);

@@ -238,7 +238,8 @@ fn switches_can_be_repeated_and_keep_the_rights_that_were_set_last() {
         ],
     );
     east.run("acl add --allow unseen --operation read --topic t", "");
-    let (quotas, settings) = (west.json("quota list"), west.run("group config list q", ""));
+    let quotas = west.json("quota list");
+    let settings = west.run("group config list q", "");
     assert_has(
         &west.run("mirror switch m --yes", ""),
         &[
@@ -404,10 +405,8 @@ fn a_partial_failover_pauses_the_mirror_and_a_switch_cuts_nothing_by_surprise() 
 
     west.run("mirror promote m --force --yes", "");
     assert_has(&status(&west)["missing"].to_string(), &["forced promotion"]);
-    let (mut switch, mut producer) = (
-        west.background("mirror switch m --yes --within 1s"),
-        east.connect(1),
-    );
+    let mut switch = west.background("mirror switch m --yes --within 1s");
+    let mut producer = east.connect(1);
     until("the switch has given up", || {
         assert_eq!(
             produce(&mut producer, "t", -1, &batch(&["more"])).0,

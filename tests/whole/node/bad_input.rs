@@ -300,7 +300,8 @@ fn frames_of_noise_never_stop_the_node() {
             .collect();
         if let Some(key) = message.get_mut(..4) {
             // Mostly an API and a version that exist, so that bodies are reached.
-            let (api, version) = (noise() % 76, noise() % 14);
+            let api = noise() % 76;
+            let version = noise() % 14;
             key.copy_from_slice(&[
                 0,
                 u8::try_from(api).unwrap(),

@@ -19,7 +19,8 @@ use crate::lab::{IDS, Lab, PATIENCE, until};
 const KEYS: usize = 7;
 
 fn keyed(number: usize) -> Vec<u8> {
-    let (key, value) = (format!("key {}", number % KEYS), number.to_string());
+    let key = format!("key {}", number % KEYS);
+    let value = number.to_string();
     let mut builder = BatchBuilder::new();
     let padding = vec![b'x'; 40_000];
     let record = NewRecord {
@@ -63,7 +64,8 @@ fn read_all(client: &mut Client, topic: &str) -> Vec<(i64, String, String)> {
                     let record = record.unwrap();
                     let text =
                         |bytes: Option<&[u8]>| String::from_utf8(bytes.unwrap().to_vec()).unwrap();
-                    let (key, value) = (text(record.key), text(record.value));
+                    let key = text(record.key);
+                    let value = text(record.value);
                     found.push((record.offset.get(), key, value));
                 }
             }

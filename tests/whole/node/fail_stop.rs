@@ -17,7 +17,8 @@ use crate::lab::{in_own_process, until};
 #[test]
 fn a_failed_sync_of_the_quorum_log_ends_the_node_without_a_clean_marker() {
     in_own_process(|address| {
-        let (data, quorum) = (SimDisk::new(), SimDisk::new());
+        let data = SimDisk::new();
+        let quorum = SimDisk::new();
         assert_ends(address, &data, &quorum, &quorum);
         assert!(data.read(Path::new("/data/partition-journal")).is_some());
         assert!(data.read(Path::new("/data/.kafka_cleanshutdown")).is_none());
@@ -28,7 +29,8 @@ fn a_failed_sync_of_the_quorum_log_ends_the_node_without_a_clean_marker() {
 #[test]
 fn a_failed_sync_of_the_only_directory_ends_the_node_without_a_clean_marker() {
     in_own_process(|address| {
-        let (data, quorum) = (SimDisk::new(), SimDisk::new());
+        let data = SimDisk::new();
+        let quorum = SimDisk::new();
         assert_ends(address, &data, &quorum, &data);
         assert!(data.read(Path::new("/data/.kafka_cleanshutdown")).is_none());
     });

@@ -113,7 +113,8 @@ fn directories_of_other_people() {
 #[test]
 fn a_link_leads_to_its_directory() {
     let lab = tempfile::tempdir().unwrap();
-    let (real, link) = (lab.path().join("real"), lab.path().join("link"));
+    let real = lab.path().join("real");
+    let link = lab.path().join("link");
     symlink(&real, &link).unwrap();
     assert_refused(&start(&link, &[]), &["link", "leads nowhere"]);
     plant(&real, &[("meta.properties", CLUSTER)]);

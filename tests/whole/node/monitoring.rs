@@ -79,12 +79,11 @@ fn records_errors_and_lag_are_counted_and_lag_survives_restarts() {
 
 #[test]
 fn a_node_that_waits_for_its_peers_is_live_and_has_not_started() {
-    let (data, silent) = (
-        tempfile::tempdir().unwrap(),
-        TcpListener::bind("127.0.0.1:0").unwrap(),
-    );
+    let data = tempfile::tempdir().unwrap();
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = crate::lab::free_address().to_string();
-    let (own, other) = (crate::lab::free_address(), silent.local_addr().unwrap());
+    let own = crate::lab::free_address();
+    let other = silent.local_addr().unwrap();
     let peers = format!("1@{own},2@{other}");
     let node = NodeCommand::node(OTTLA, data.path())
         .arguments(["--id", "1", "--peers", &peers, "--http", &address])
@@ -103,10 +102,8 @@ fn a_node_that_waits_for_its_peers_is_live_and_has_not_started() {
 
 #[test]
 fn a_port_that_is_taken_stops_the_start_only_if_it_was_configured() {
-    let (data, taken) = (
-        tempfile::tempdir().unwrap(),
-        TcpListener::bind("127.0.0.1:0").unwrap(),
-    );
+    let data = tempfile::tempdir().unwrap();
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let command = NodeCommand::node(OTTLA, data.path());
     let refused = command
         .arguments(["--http", &taken.local_addr().unwrap().to_string()])
@@ -199,7 +196,8 @@ fn a_bundle_has_the_state_and_no_secret() {
 #[test]
 fn systemd_hears_of_start_status_and_stop() {
     let home = tempfile::tempdir().unwrap();
-    let (path, data) = (home.path().join("notify"), home.path().join("data"));
+    let path = home.path().join("notify");
+    let data = home.path().join("data");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let variable = format!("NOTIFY_SOCKET={}", path.display());

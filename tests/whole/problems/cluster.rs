@@ -94,7 +94,8 @@ fn a_node_that_is_due_to_vote_is_awaited_until_it_has_caught_up() {
 
 #[test]
 fn the_bootstrap_addresses_must_lead_to_one_running_cluster() {
-    let (mut lab, mut other) = (Lab::alone(), Lab::start());
+    let mut lab = Lab::alone();
+    let mut other = Lab::start();
     lab.until_problem("cluster-unreachable", "address:127.0.0.1");
     lab.start_all();
     lab.until_cured("cluster-unreachable");

@@ -36,7 +36,8 @@ fn listed(client: &mut Client) -> Value {
 #[test]
 fn a_job_that_lacks_descriptors_is_reported_and_starts_once_it_has_them() {
     let lab = Lab::start();
-    let (watcher, mut asker) = (RefCell::new(lab.connect(1)), lab.connect(1));
+    let watcher = RefCell::new(lab.connect(1));
+    let mut asker = lab.connect(1);
     listed(&mut asker);
     let pid = Pid::from_raw(lab.node(1).id().cast_signed());
     let none = Rlimit {

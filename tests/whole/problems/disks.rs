@@ -34,7 +34,9 @@ fn start(address: SocketAddr, data: &SimDisk, quorum: &SimDisk) -> Node {
 #[test]
 fn a_disk_that_fills_up_hangs_or_fails_is_reported_until_it_works_again() {
     in_own_process(|address| {
-        let (data, quorum, lab) = (SimDisk::new(), SimDisk::new(), Lab::alone_at(address));
+        let data = SimDisk::new();
+        let quorum = SimDisk::new();
+        let lab = Lab::alone_at(address);
         let node = start(address, &data, &quorum);
         lab.run("produce t", "first\n");
         let write = || {
@@ -78,7 +80,9 @@ fn a_disk_that_fills_up_hangs_or_fails_is_reported_until_it_works_again() {
 #[test]
 fn a_quorum_log_without_space_is_reported() {
     in_own_process(|address| {
-        let (data, quorum, lab) = (SimDisk::new(), SimDisk::new(), Lab::alone_at(address));
+        let data = SimDisk::new();
+        let quorum = SimDisk::new();
+        let lab = Lab::alone_at(address);
         let node = start(address, &data, &quorum);
         quorum.refuse_writes(true);
         // On a busy machine, an attempt can time out before it reaches the node.

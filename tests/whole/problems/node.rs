@@ -75,7 +75,8 @@ fn certificates_token_keys_and_the_audit_log_are_watched() {
 
     lab.write("node.pem", "no certificate");
     node.until_problem("certificate-not-loaded", "listener:SASL_SSL");
-    let (mut brief, now) = (parameters("node"), wall().as_millis().unsigned_abs());
+    let mut brief = parameters("node");
+    let now = wall().as_millis().unsigned_abs();
     brief.not_after = rcgen::date_time_ymd(1970, 1, 4) + std::time::Duration::from_millis(now);
     lab.write("node.pem", lab.authority().sign(&brief).pem());
     node.until_cured("certificate-not-loaded");

@@ -24,7 +24,8 @@ fn a_topic_takes_only_the_ids_of_its_subject() {
     ] {
         register(&lab, 1, subject, name);
     }
-    let (mut client, mut accepted) = (lab.connect(1), Vec::new());
+    let mut client = lab.connect(1);
+    let mut accepted = Vec::new();
     let value = |id: u8| format!("\0\0\0\0{}", char::from(id));
     for (strategy, valid) in [("Topic", 1), ("Record", 2), ("TopicRecord", 3)] {
         lab.run(&format!("topic alter t --set \

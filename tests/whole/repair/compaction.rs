@@ -48,7 +48,8 @@ fn write_until(lab: &Lab, what: &str, is_so: impl Fn() -> bool) {
 
 /// The keys in a node's files, apart from the filler. A transaction marker appears as "marker".
 fn keys(lab: &Lab, node: i32) -> Vec<String> {
-    let (bytes, mut keys) = (stored(lab, node), Vec::new());
+    let bytes = stored(lab, node);
+    let mut keys = Vec::new();
     for batch in Batches::new(&bytes).map_while(Result::ok) {
         for record in &batch.records(1 << 20).unwrap() {
             keys.push(if batch.header().attributes().is_control() {

@@ -51,7 +51,8 @@ fn a_closed_log_is_described_from_the_journal_and_bad_requests_get_errors() {
     let mut lab = Lab::start();
     fill(&lab, &[1]);
     lab.stop_and_restart(1);
-    let (topic_id, mut client) = (shown(&lab, 1).unwrap().id, lab.connect(1));
+    let topic_id = shown(&lab, 1).unwrap().id;
+    let mut client = lab.connect(1);
     let mut describe = |topic_id, partitions| {
         let request = DescribeLogsRequest {
             topics: Some(vec![DescribeLogsRequestTopic {

@@ -8,7 +8,9 @@ use crate::lab::Lab;
 /// An error deleted all that was written, and the next attempt downloaded everything again.
 #[test]
 fn a_restore_continues_after_the_last_intact_batch_of_the_same_backup() {
-    let (old, mut new, whole) = (Lab::with(&SETTINGS), Lab::alone(), Lab::alone());
+    let old = Lab::with(&SETTINGS);
+    let mut new = Lab::alone();
+    let whole = Lab::alone();
     old.run("topic create t --config segment.bytes=1048576", "");
     let records = ["a", "b", "c", "d", "e"].map(|it| it.repeat(400_000) + "\n");
     let moments = records.each_ref().map(|record| {
@@ -66,7 +68,8 @@ fn a_passphrase_works_with_and_without_its_line_break() {
 /// The restored cluster looked for its tiered records only at the URL of the restore.
 #[test]
 fn inherited_records_are_read_from_a_store_that_has_moved() {
-    let (mut old, mut new) = (Lab::with(&SETTINGS), Lab::alone());
+    let mut old = Lab::with(&SETTINGS);
+    let mut new = Lab::alone();
     old.run("topic create cold --config remote.storage.enable=true", "");
     old.run("produce cold", "a\nb\n");
     old.run("backup now", "");

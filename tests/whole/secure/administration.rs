@@ -330,7 +330,8 @@ fn http_has_the_users_and_rules_of_the_clients() {
             login,
         )
     };
-    let (admin, bob) = (format!("admin:{PASSWORD}"), format!("bob:{PASSWORD}"));
+    let admin = format!("admin:{PASSWORD}");
+    let bob = format!("bob:{PASSWORD}");
     for path in ["/metrics", "/debug/settings.jsonl", "/debug/node.log"] {
         let statuses =
             [None, Some("admin:wrong"), Some(&*bob), Some(&*admin)].map(|login| get(path, login).0);

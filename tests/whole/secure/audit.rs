@@ -146,7 +146,8 @@ fn state(lab: &Lab) -> String {
 
 /// Does something, and returns whether the state has changed and the lines that were written meanwhile.
 fn observe(lab: &Lab, act: impl FnOnce()) -> (bool, Vec<Value>) {
-    let (before, count) = (state(lab), lines(lab).len());
+    let before = state(lab);
+    let count = lines(lab).len();
     act();
     (state(lab) != before, lines(lab).split_off(count))
 }

@@ -52,10 +52,8 @@ fn a_clients_certificate_must_be_trusted_and_valid_and_names_its_user() {
 
     let mut expired = parameters("Root");
     expired.not_after = rcgen::date_time_ymd(2001, 1, 1);
-    let (expired, foreign) = (
-        lab.authority().sign(&expired),
-        Authority::new("theirs").issue("Root"),
-    );
+    let expired = lab.authority().sign(&expired);
+    let foreign = Authority::new("theirs").issue("Root");
     let unlisted = Identity::self_signed("Listed");
     for (identity, reason) in [
         (None, "sent no certificates"),
@@ -105,7 +103,8 @@ fn new_certificates_count_for_new_connections_and_drop_none() {
         stream.conn.complete_io(&mut stream.sock).unwrap();
         stream.conn.peer_certificates().unwrap()[0].clone()
     };
-    let (first, renewed) = (shown(), lab.authority().issue("node"));
+    let first = shown();
+    let renewed = lab.authority().issue("node");
 
     lab.write("node.pem", renewed.certificate.pem());
     assert_says(

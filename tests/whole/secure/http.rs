@@ -57,11 +57,9 @@ fn where_the_listener_wants_a_certificate_and_a_password_http_wants_both() {
             "listener.name.http.ssl.client.auth=requested",
         ],
     );
-    let (node, carol, admin) = (
-        lab.node(1),
-        lab.authority().issue("carol"),
-        format!("admin:{PASSWORD}"),
-    );
+    let node = lab.node(1);
+    let carol = lab.authority().issue("carol");
+    let admin = format!("admin:{PASSWORD}");
     let status = |identity: Option<&Identity>, login| {
         http_get(
             lab.authority().encrypt(http_socket(node), identity),

@@ -56,7 +56,8 @@ fn a_failed_login_is_told_closed_and_logged_once_without_its_secret() {
         log_in(&mut client, &right).unwrap();
         assert!(is_served(&mut client));
     }
-    let (failed, wrong) = (ErrorCode::SaslAuthenticationFailed, "a-wrong-password");
+    let failed = ErrorCode::SaslAuthenticationFailed;
+    let wrong = "a-wrong-password";
     let refused = [
         (
             login(SCRAM, "admin", wrong),

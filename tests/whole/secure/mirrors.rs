@@ -70,7 +70,8 @@ fn until_gone(lab: &Lab, text: &str) {
 /// The password stayed in the quorum's log after a rotation and after the deletion of the mirror.
 #[test]
 fn a_replaced_password_leaves_nodes_that_run_were_down_or_were_killed() {
-    let (source, mut target) = (with_passwords(), Lab::start_three());
+    let source = with_passwords();
+    let mut target = Lab::start_three();
     give(&target, "create", &source, &plain("old", "first-secret")).succeeded();
     let held = until_answer(
         || files_with(&target.data(3), "first-secret"),
@@ -105,7 +106,8 @@ fn reference(lab: &Lab, name: &str) -> String {
 
 #[test]
 fn a_password_follows_an_allowed_file_and_is_never_stored() {
-    let (source, target) = (with_passwords(), allowing("env:UNSET"));
+    let source = with_passwords();
+    let target = allowing("env:UNSET");
     let create = |password: &str| give(&target, "create", &source, &plain("old", password));
     let allowed = reference(&target, "allowed");
     target.write("allowed", "first-secret\n");
@@ -165,7 +167,8 @@ fn token_endpoint() -> (String, Receiver<String>) {
     let (sender, forms) = sync_channel(100);
     std::thread::spawn(move || {
         for mut socket in listener.incoming().flatten() {
-            let (mut reader, mut form) = (BufReader::new(&socket), String::new());
+            let mut reader = BufReader::new(&socket);
+            let mut form = String::new();
             let lines = reader.by_ref().lines().map_while(Result::ok);
             let head: Vec<_> = lines.take_while(|it| !it.is_empty()).collect();
             let Some(length) = head

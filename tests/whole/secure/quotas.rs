@@ -72,7 +72,8 @@ fn a_producer_over_its_quota_is_answered_and_then_not_read() {
     assert_eq!(produce(&mut admin), 0);
 
     // Five seconds' worth, of which one was saved up.
-    let (mut bob, sent) = (connect("bob"), uptime());
+    let mut bob = connect("bob");
+    let sent = uptime();
     assert!((1..=4_010).contains(&produce(&mut bob)));
     assert!(is_served(&mut bob));
     assert!(

@@ -129,7 +129,8 @@ fn a_cluster_with_a_secret_serves_no_stranger_on_any_port() {
     let lab = cluster(&["cluster.secret.file={}/secret.txt"]);
     lab.write("other", "a secret of another cluster");
     let secret = |file| Login::Node(Arc::new(NodeSecret::read(&lab.path(file)).unwrap()));
-    let (ours, theirs) = (secret("secret.txt"), secret("other"));
+    let ours = secret("secret.txt");
+    let theirs = secret("other");
     let tried = |mut client: Client, login: &Login, is_right: bool| {
         assert_eq!(log_in(&mut client, login).is_ok(), is_right);
         client
@@ -138,7 +139,8 @@ fn a_cluster_with_a_secret_serves_no_stranger_on_any_port() {
         assert_eq!(handshake(&mut client, 1, mechanism), Some(ErrorCode::None));
         client
     };
-    let (mut requests, nobody) = (client_requests(), user("nobody"));
+    let mut requests = client_requests();
+    let nobody = user("nobody");
     // It is answered in the middle of a login, with a refusal.
     requests.retain(|(name, _)| !name.starts_with("SaslAuthenticate"));
     // Each request takes five connections and two logins, so the nodes share the requests on their client ports.

@@ -37,7 +37,9 @@ fn a_last_delivery_shares_its_member_with_no_record_of_any_partition() {
         member.request.max_bytes = 1 << 20;
         member
     };
-    let (mut crashing, mut one, mut two) = (join("crashing"), join("one"), join("two"));
+    let mut crashing = join("crashing");
+    let mut one = join("one");
+    let mut two = join("two");
     crashing.take(2);
     assert!(one.fetch(9, 0).records.is_empty());
     drop(crashing);

@@ -48,13 +48,11 @@ pub(super) fn configure(lab: &Lab, settings: &[(&str, &str)]) {
 }
 
 pub(super) fn coordinator(lab: &Lab) -> i32 {
-    let (request, running) = (
-        FindCoordinatorRequest {
-            key: "g".into(),
-            ..Default::default()
-        },
-        lab.running(),
-    );
+    let request = FindCoordinatorRequest {
+        key: "g".into(),
+        ..Default::default()
+    };
+    let running = lab.running();
     until_answer(
         || lab.connect(running[0]).call(3, &request, |it| it.node_id),
         |id| running.contains(id),

@@ -67,7 +67,8 @@ impl Bucket {
         let shared = bucket.clone();
         std::thread::spawn(move || {
             for socket in listener.incoming().flatten() {
-                let (bucket, tls) = (shared.clone(), tls.clone());
+                let bucket = shared.clone();
+                let tls = tls.clone();
                 std::thread::spawn(move || match tls {
                     Some(tls) => bucket.serve(StreamOwned::new(
                         ServerConnection::new(tls).unwrap(),
@@ -107,7 +108,8 @@ impl Bucket {
     }
 
     fn serve(&self, stream: impl Read + Write) -> io::Result<()> {
-        let (mut stream, mut head) = (BufReader::new(stream), String::new());
+        let mut stream = BufReader::new(stream);
+        let mut head = String::new();
         while stream.read_line(&mut head)? > 2 {}
         let length = head
             .lines()
@@ -121,7 +123,8 @@ impl Bucket {
         let request = Request { head, body };
         let answer = (self.habit)(&request).or_else(|| self.answer(request));
         let (status, body) = answer.unwrap_or_else(|| refusal("404 Not Found", "NoSuchKey", ""));
-        let (stream, length) = (stream.get_mut(), body.len());
+        let stream = stream.get_mut();
+        let length = body.len();
         write!(
             stream,
             "HTTP/1.1 {status}\r\netag: \"1\"\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n"
@@ -134,10 +137,8 @@ impl Bucket {
     }
 
     fn answer(&self, Request { head, body }: Request) -> Option<Answer> {
-        let (target, mut objects) = (
-            head.split(' ').nth(1)?.replace("%2F", "/"),
-            self.objects.lock().unwrap(),
-        );
+        let target = head.split(' ').nth(1)?.replace("%2F", "/");
+        let mut objects = self.objects.lock().unwrap();
         let body = if head.starts_with("PUT") {
             objects.insert(target.split_once("/b/")?.1.to_owned(), body);
             Vec::new()

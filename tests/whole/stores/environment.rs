@@ -44,7 +44,8 @@ fn a3_no_error_shows_a_secret() {
     const PRIVATE: &str = "VeryPrivateIndeed";
     let bucket =
         Bucket::with(|_| Some(refusal("403 Forbidden", "Denied", &format!("{PRIVATE}%2B"))));
-    let (endpoint, lab) = (format!("http://{}", bucket.address), Lab::alone());
+    let endpoint = format!("http://{}", bucket.address);
+    let lab = Lab::alone();
     let quoted = format!(r#""{{\"private_key\":\"{PRIVATE}\"}}""#);
     lab.write("key.json", &quoted);
     for (scheme, name, value) in [
@@ -105,7 +106,8 @@ fn a_proxy_is_used_unless_the_host_is_excluded() {
 
 #[test]
 fn a_private_authority_and_a_legacy_certificate_can_be_trusted() {
-    let (lab, mut legacy) = (Lab::alone().with_keys(), parameters("store"));
+    let lab = Lab::alone().with_keys();
+    let mut legacy = parameters("store");
     legacy.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let identity = lab.authority().sign(&legacy);
     let key = PrivateKeyDer::from_pem_slice(identity.pem().as_bytes()).unwrap();

@@ -52,7 +52,8 @@ async fn an_upload_that_has_timed_out_gets_more_time() {
 
 #[test]
 fn the_window_follows_the_link_and_a_lowered_limit_holds_back_those_that_wait() {
-    let (window, second) = (Window::default(), Duration::from_secs(1));
+    let window = Window::default();
+    let second = Duration::from_secs(1);
     let fill = || std::iter::from_fn(|| window.acquire().now_or_never()).collect::<Vec<_>>();
     fill()[0].took(Duration::ZERO, second);
     assert_eq!(fill().len(), 5);

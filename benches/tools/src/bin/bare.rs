@@ -38,9 +38,11 @@ fn main() -> Result<()> {
 /// Produce version 7 and Fetch version 4, for one topic.
 fn serve(mut socket: &TcpStream, directory: &Path, buffer: &mut [u8]) -> Result<()> {
     socket.set_nodelay(true)?;
-    let (mut files, mut followers) = (HashMap::new(), Vec::new());
+    let mut files = HashMap::new();
+    let mut followers = Vec::new();
     let mut addresses = std::env::args().skip(3);
-    let (mut answer, mut position) = (Vec::new(), 0);
+    let mut answer = Vec::new();
+    let mut position = 0;
     while socket.read_exact(&mut buffer[..4]).is_ok() {
         let size = (&buffer[..]).get_u32() as usize;
         socket.read_exact(&mut buffer[4..4 + size])?;
@@ -50,9 +52,11 @@ fn serve(mut socket: &TcpStream, directory: &Path, buffer: &mut [u8]) -> Result<
             follower.set_nodelay(true)?;
             followers.push(follower);
         }
-        let (mut request, mut unsent) = (&buffer[4..4 + size], &buffer[..4 + size]);
-        let (api, _version, correlation) =
-            (request.get_i16(), request.get_i16(), request.get_i32());
+        let mut request = &buffer[4..4 + size];
+        let mut unsent = &buffer[..4 + size];
+        let api = request.get_i16();
+        let _version = request.get_i16();
+        let correlation = request.get_i32();
         // The null client id, and the fields up to the topic's name.
         request.advance(if api == PRODUCE { 14 } else { 23 });
         let length = request.get_u16().into();
@@ -90,7 +94,8 @@ fn serve(mut socket: &TcpStream, directory: &Path, buffer: &mut [u8]) -> Result<
                 unsent = request;
                 answer.put_bytes(0, 26);
             } else {
-                let (_offset, length) = (request.get_i64(), request.get_u32());
+                let _offset = request.get_i64();
+                let length = request.get_u32();
                 answer.put_bytes(0, 22);
                 answer.put_u32(length);
                 let end = position + u64::from(length);

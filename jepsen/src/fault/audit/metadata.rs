@@ -152,7 +152,8 @@ mod tests {
 
     #[test]
     fn entries_are_applied_in_order() {
-        let (mut metadata, crashed) = (Metadata::default(), BTreeSet::new());
+        let mut metadata = Metadata::default();
+        let crashed = BTreeSet::new();
         metadata.learn(entry(1, 1)).unwrap();
         assert_eq!(metadata.apply_next(&crashed), None);
         assert!(metadata.has_gap());

@@ -363,7 +363,8 @@ pub(super) fn parse(found: &records::Record) -> Result<Record> {
 /// Adds the committed records of a fetch. As in Kafka's consumers, the broker's list decides which transactions are aborted.
 fn append(log: &mut Log, data: PartitionData) -> Result<()> {
     let mut aborted = data.aborted_transactions.unwrap_or_default();
-    let (mut bytes, mut aborting) = (data.records.unwrap_or_default(), BTreeSet::new());
+    let mut bytes = data.records.unwrap_or_default();
+    let mut aborting = BTreeSet::new();
     // Compaction may have removed the last records of a batch, so its end comes from the header.
     while let Some(header) = bytes.get(..27) {
         let last = i64::from_be_bytes(header[..8].try_into()?)

@@ -70,7 +70,8 @@ impl Shell {
 
     /// Runs a command in the lifetime's directory, and kills it after `seconds`.
     pub(super) fn run(&self, title: String, command: &mut Command, seconds: u32) -> Result<Reply> {
-        let (mut output, mut errors) = (tempfile::tempfile()?, tempfile::tempfile()?);
+        let mut output = tempfile::tempfile()?;
+        let mut errors = tempfile::tempfile()?;
         command
             .env_clear()
             .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
@@ -91,7 +92,8 @@ impl Shell {
         let status = child.wait()?;
         output.rewind()?;
         errors.rewind()?;
-        let (output, errors) = (io::read_to_string(output)?, io::read_to_string(errors)?);
+        let output = io::read_to_string(output)?;
+        let errors = io::read_to_string(errors)?;
         let json = serde_json::from_str(&output).unwrap_or(Value::String(output));
         self.note(format!(
             "{title} ({status})\n    {:.6000}",

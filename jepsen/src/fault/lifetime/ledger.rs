@@ -353,7 +353,8 @@ impl Ledger {
             "{}-{} (read from offset {} to {})",
             log.topic, log.partition, log.offsets.start, log.offsets.end
         );
-        let (mut seen, mut latest) = (BTreeSet::new(), BTreeMap::new());
+        let mut seen = BTreeSet::new();
+        let mut latest = BTreeMap::new();
         for &(offset, record) in &log.records {
             let entry = self.entries.get(record.id);
             let is_right = entry.is_some_and(|entry| {

@@ -250,7 +250,8 @@ pub(super) struct Plan {
 impl Plan {
     /// Each seed uses only some kinds of steps, so that those repeat and meet in different orders.
     pub(super) fn draw(seed: u64) -> Self {
-        let (mut rng, mut plan) = (Rng::new(seed), Self::default());
+        let mut rng = Rng::new(seed);
+        let mut plan = Self::default();
         for &feature in Feature::value_variants() {
             if rng.chance(feature.percent()) && feature.fits(&plan) {
                 plan.lines.push(Line::Feature(feature));

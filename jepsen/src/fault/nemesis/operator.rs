@@ -48,7 +48,8 @@ impl Nemesis {
     }
 
     pub(super) async fn move_to_directory(&self, who: Who, number: usize) {
-        let (ids, data) = (self.nodes(who), self.cluster.borrow().data_dirs());
+        let ids = self.nodes(who);
+        let data = self.cluster.borrow().data_dirs();
         self.record("move-to-directory", numbers(&ids));
         for id in ids {
             if let Some(path) = data.get(&id).and_then(|dirs| dirs.get(number)) {

@@ -182,7 +182,8 @@ impl Namespaces {
     }
 
     pub(super) fn heal(&self) -> Result<()> {
-        let (has_losses, has_delays) = (self.has_losses.take(), self.has_delays.take());
+        let has_losses = self.has_losses.take();
+        let has_delays = self.has_delays.take();
         let heal = |node: &i32| {
             if has_losses || has_delays {
                 self.count_packets(*node)?;
@@ -215,7 +216,9 @@ impl Namespaces {
     }
 
     fn add_node(&self, node: i32, has_queues: bool, guard: &mut Guard) -> Result<()> {
-        let (namespace, link, bridge) = (self.namespace(node), self.link(node), self.bridge());
+        let namespace = self.namespace(node);
+        let link = self.link(node);
+        let bridge = self.bridge();
         ip(&["netns", "add", &namespace])?;
         guard.made(&Made::Namespace(namespace.clone()))?;
         let peer = ["peer", "name", "eth0", "netns", &namespace];

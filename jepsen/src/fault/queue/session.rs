@@ -64,7 +64,8 @@ impl Session {
         records: u64,
         is_strict: bool,
     ) -> Result<Loan, OperationError> {
-        let (topic_id, records) = (self.topic_id, i32::try_from(records).unwrap_or(i32::MAX));
+        let topic_id = self.topic_id;
+        let records = i32::try_from(records).unwrap_or(i32::MAX);
         let previous = self.key.replace(key).filter(|previous| *previous != key);
         let forgotten = previous.map(|key| ForgottenTopic {
             topic_id,
@@ -183,7 +184,8 @@ impl Session {
 fn lent(data: &PartitionData<'_>) -> Result<Vec<Lent>, String> {
     let bytes = data.records.as_ref().and_then(Records::as_slice);
     let (records, _) = read_records(bytes.unwrap_or_default(), 0)?;
-    let (mut records, mut lent) = (records.into_iter(), Vec::new());
+    let mut records = records.into_iter();
+    let mut lent = Vec::new();
     for range in &data.acquired_records {
         for offset in range.first_offset..=range.last_offset {
             let record = records.find(|one| one.offset.0.cast_signed() == offset);

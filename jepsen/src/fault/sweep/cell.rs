@@ -251,7 +251,8 @@ impl<'a> Cell<'a> {
 
     /// Moves the leadership of the quorum and of each partition. A request that fails is repeated.
     async fn lead(&self, controller: i32, leaders: [i32; 3]) -> Result<()> {
-        let (shared, until) = (&self.shared, clock::uptime() + STEP_WITHIN);
+        let shared = &self.shared;
+        let until = clock::uptime() + STEP_WITHIN;
         let homes = leaders.map(|leader| {
             let mut replicas = BROKERS.to_vec();
             replicas.sort_by_key(|id| *id != leader);
@@ -299,7 +300,8 @@ impl<'a> Cell<'a> {
     }
 
     async fn write(&self, key: Key, writer: &mut Worker) -> Duration {
-        let (mut since, mut stall) = (clock::uptime(), Duration::ZERO);
+        let mut since = clock::uptime();
+        let mut stall = Duration::ZERO;
         loop {
             let is_last = clock::uptime() >= self.shared.until.get();
             let is_acknowledged = writer.send_one(key).await;
@@ -323,7 +325,8 @@ impl<'a> Cell<'a> {
 
     fn inject(&self) -> Result<()> {
         self.record("fault");
-        let (mut cluster, id) = (self.cluster.borrow_mut(), self.faulty);
+        let mut cluster = self.cluster.borrow_mut();
+        let id = self.faulty;
         match self.defect {
             Defect::Closed(port, direction, how) => {
                 cluster.network().close(id, port, direction, how)
@@ -380,7 +383,8 @@ impl<'a> Cell<'a> {
 
     /// Waits until the problems with the expected codes name the faulty node and no intact one.
     async fn watch_health(&self) -> Result<()> {
-        let (until, expected) = (clock::uptime() + NAMED_WITHIN, self.defect.codes(self.role));
+        let until = clock::uptime() + NAMED_WITHIN;
+        let expected = self.defect.codes(self.role);
         sleep(SETTLED_AFTER).await;
         loop {
             let printed = self.ottla(&["cluster", "health", "--json"]).await?;

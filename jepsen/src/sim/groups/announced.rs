@@ -113,7 +113,8 @@ impl Announced {
         topics: &Topics,
         since: Option<u64>,
     ) -> Result<Source, Violation> {
-        let (group, by) = (&sync.group, &sync.by);
+        let group = &sync.group;
+        let by = &sync.by;
         let is_said = |value: &ClassicValue| {
             value.generation == by.generation
                 && value.protocol.as_ref() == Some(&synced.protocol)
@@ -276,7 +277,8 @@ mod tests {
     fn log(facts: &[(u64, Fact)]) -> Announced {
         let mut announced = Announced::default();
         for (step, fact) in facts {
-            let (group, fact) = ("g".into(), fact.clone());
+            let group = "g".into();
+            let fact = fact.clone();
             announced.apply(*step, 1, &Record { group, fact });
         }
         announced

@@ -103,7 +103,8 @@ impl World<'_> {
         for position in 0..self.plan.shape.groups.len() {
             let group = group_id(position);
             let cx = cx!(self);
-            let (now, then) = (described(live, &cx, &group), described(again, &cx, &group));
+            let now = described(live, &cx, &group);
+            let then = described(again, &cx, &group);
             // During a rebalance, a classic group in memory is ahead of its last generation in the
             // log.
             let is_between = ["PreparingRebalance", "CompletingRebalance"];

@@ -181,7 +181,8 @@ impl Simulated for Plan {
     fn draw(seed: u64, events: usize) -> Self {
         let mut rng = Rng::new(seed);
         let shape = Shape::draw(&mut rng);
-        let (calm, jumps) = (50 + rng.below(40), rng.below(40));
+        let calm = 50 + rng.below(40);
+        let jumps = rng.below(40);
         // Almost half of the events have no effect.
         let count = 2 * (events + rng.index(events / 2 + 1));
         let planned = (0..count).map(|_| Planned {

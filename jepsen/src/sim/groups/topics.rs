@@ -75,14 +75,16 @@ impl Topics {
         let Some(topic) = self.image.topics().by_name(name) else {
             return false;
         };
-        let (id, from) = (topic.id().to_bytes(), topic.partition_count());
+        let id = topic.id().to_bytes();
+        let from = topic.partition_count();
         from < PARTITIONS_MAX && self.apply(partitions(id, from, from + 1).collect())
     }
 
     /// Deletes a topic, and returns its name from the image. Returns `None` if it does not exist.
     pub(super) fn delete(&mut self, name: &str) -> Option<Arc<str>> {
         let topic = self.image.topics().by_name(name)?;
-        let (id, name) = (topic.id().to_bytes(), topic.name().clone());
+        let id = topic.id().to_bytes();
+        let name = topic.name().clone();
         self.apply(vec![Record::TopicRemoval { id }])
             .then_some(name)
     }

@@ -688,7 +688,9 @@ impl<'p> World<'p> {
     }
 
     pub(super) fn step_client(&mut self, at: usize, rng: &mut Rng) -> Result<bool, Violation> {
-        let (topics, operation, now) = (&self.topics, &mut self.operation, self.now);
+        let topics = &self.topics;
+        let operation = &mut self.operation;
+        let now = self.now;
         let client = self.clients.get_mut(at);
         let client = client.filter(|it| it.is_up && it.silent_until <= now && it.waiting.is_none());
         let request = client.map(|client| client.next(rng, topics, operation));

@@ -104,7 +104,8 @@ impl Simulated for Plan {
         for &(act, weight) in ACTS {
             urn.extend(std::iter::repeat_n(act, weight / 2 + rng.index(weight + 1)));
         }
-        let (pace, count) = (30 + rng.below(70), events + rng.index(events + 1));
+        let pace = 30 + rng.below(70);
+        let count = events + rng.index(events + 1);
         let events = (0..count)
             .map(|_| (urn[rng.index(urn.len())], rng.next_u64()))
             .collect();

@@ -108,10 +108,8 @@ impl World {
         };
         match act {
             Act::Produce => {
-                let (offsets, is_deliverable) = (
-                    self.log.end..self.log.end + 1 + self.below(8),
-                    self.rng.chance(85),
-                );
+                let offsets = self.log.end..self.log.end + 1 + self.below(8);
+                let is_deliverable = self.rng.chance(85);
                 if !is_deliverable {
                     self.ledger.note("marker or aborted batch", offsets.start);
                 }

@@ -252,7 +252,8 @@ impl Cluster {
         let Some(partition) = self.view.partition() else {
             return;
         };
-        let (id, is_clean) = (partition.replicas[node].get(), self.is_in_sync(node));
+        let id = partition.replicas[node].get();
+        let is_clean = self.is_in_sync(node);
         let change = PartitionChange {
             topic: self.view.key().0.to_bytes(),
             partition: 0,

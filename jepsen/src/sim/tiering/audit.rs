@@ -77,7 +77,8 @@ pub(super) fn holds(chunk: &[u8], offsets: Range<i64>, expected: &Log) -> bool {
 impl Cluster {
     /// Computes, record by record, which records retention allows a node to delete now.
     pub(super) fn note_expired(&mut self, node: usize) {
-        let (log, tiering) = (&self.nodes[node].log, self.shape.tiering);
+        let log = &self.nodes[node].log;
+        let tiering = self.shape.tiering;
         if let Some(size) = tiering.retention_size {
             self.audit.ledger.release(log.end() - size.cast_signed());
         }
@@ -143,11 +144,9 @@ impl Cluster {
         let Some(log) = self.view.log().filter(|_| !self.view.may_have_forgotten()) else {
             return;
         };
-        let (sim, ledger, old) = (
-            &self.sim,
-            &self.audit.ledger,
-            before.log().unwrap_or_default(),
-        );
+        let sim = &self.sim;
+        let ledger = &self.audit.ledger;
+        let old = before.log().unwrap_or_default();
         sim.check(
             log.start <= ledger.released,
             "retention",
@@ -223,14 +222,16 @@ impl Cluster {
     /// The offset up to which a stuck leader asks the operator to delete records, provided that
     /// those records were released.
     pub(super) fn expired_gap(&self) -> Option<i64> {
-        let (remote_end, local_start) = (self.view.log()?.end, self.led().start);
+        let remote_end = self.view.log()?.end;
+        let local_start = self.led().start;
         let is_stuck = self.view.may_have_forgotten();
         Some(remote_end.max(local_start)).filter(|it| is_stuck && *it <= self.audit.ledger.released)
     }
 
     /// Every retained record is readable, and the store holds nothing else.
     pub(super) fn audit_end(&self) {
-        let (local, none) = (self.led(), Nonces::new());
+        let local = self.led();
+        let none = Nonces::new();
         let log = self
             .view
             .log()
@@ -291,7 +292,8 @@ impl Cluster {
         expected: &Log,
         verified: &Nonces,
     ) -> Vec<Name> {
-        let (bucket, mut next) = (self.bucket(true), log.start);
+        let bucket = self.bucket(true);
+        let mut next = log.start;
         let read = at_once(async {
             for chunk in bucket
                 .chunks(directory, &log, (next, i64::MIN), usize::MAX)

@@ -146,7 +146,8 @@ impl Cluster {
 
     /// The objects that may stay after the last sweep: those of the promised backups, and of any whose pin has landed late.
     pub(super) fn kept_by_backups(&self) -> (BTreeSet<i64>, Nonces) {
-        let (bucket, mut nonces) = (self.bucket(true), Nonces::new());
+        let bucket = self.bucket(true);
+        let mut nonces = Nonces::new();
         let mut ids = at_once(catalog::pins(&bucket)).unwrap_or_default();
         ids.extend(self.audit.backups.keys());
         for entry in at_once(catalog::entries(&bucket, &self.view.image))

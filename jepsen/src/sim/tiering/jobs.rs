@@ -16,10 +16,8 @@ use super::world::{Member, World};
 
 impl World {
     pub(super) async fn upload(self, node: usize) -> Result<()> {
-        let (term, bucket) = (
-            Term::of(&self, node).ok_or(Error::Outdated)?,
-            self.bucket_of(node),
-        );
+        let term = Term::of(&self, node).ok_or(Error::Outdated)?;
+        let bucket = self.bucket_of(node);
         while tier::advance(&bucket, &term, 0).await? {}
         Ok(())
     }
@@ -27,11 +25,9 @@ impl World {
     /// T2: a read may fail, but it never returns other records than those that were uploaded.
     pub(super) async fn read(self, node: usize) -> Result<()> {
         self.cluster.borrow_mut().catch_up(node);
-        let (view, bucket, expected) = (
-            self.view_of(node),
-            self.bucket_of(node),
-            self.cluster.borrow().uploaded().clone(),
-        );
+        let view = self.view_of(node);
+        let bucket = self.bucket_of(node);
+        let expected = self.cluster.borrow().uploaded().clone();
         let log = view.log().ok_or(Error::Outdated)?;
         let offset = log.start + self.sim.below(log.end - log.start);
         for chunk in bucket
@@ -52,7 +48,8 @@ impl World {
     }
 
     pub(super) async fn back_up(self, node: usize) -> Result<()> {
-        let (view, bucket) = (self.view_of(node), self.bucket_of(node));
+        let view = self.view_of(node);
+        let bucket = self.bucket_of(node);
         let skew = if self.sim.fault("backup dated in the future") {
             self.sim.below(10_000)
         } else {
@@ -68,7 +65,8 @@ impl World {
             .backups()
             .last()
             .map(|it| it.object.number);
-        let (generation, as_of) = (view.store().generation, WallMillis::from_millis(moment_ms));
+        let generation = view.store().generation;
+        let as_of = WallMillis::from_millis(moment_ms);
         let mut earlier = Vec::new();
         // The history that a recovery has lost may have swept the backups from before it.
         if let Some(newest) = view
@@ -88,7 +86,8 @@ impl World {
         }
 
         let (view, cut) = term.node().map(|it| (it.view.clone(), it.log.clone()))?;
-        let ((topic, partition), tier) = (view.key(), view.log());
+        let (topic, partition) = view.key();
+        let tier = view.log();
         if view.may_have_forgotten()
             || tier.is_some_and(|it| it.inherited_bytes > 0 || it.end < cut.start)
         {
@@ -153,7 +152,8 @@ impl World {
 
     pub(super) async fn sweep(self, node: usize, is_by_operator: bool) -> Result<()> {
         let now_ms = self.sim.now();
-        let (bucket, member) = (self.bucket_of(node), Member(&self, node));
+        let bucket = self.bucket_of(node);
+        let member = Member(&self, node);
         let agreed = Retention::agreed(&self.cluster.borrow().retentions());
         if agreed.is_err() && !is_by_operator {
             self.sim.count("sweep held by a doubt");

@@ -65,7 +65,8 @@ impl Log {
 
     /// The segments from `from` on, if each ends at a multiple of `size`.
     pub(super) fn outlines(&self, from: i64, size: i64) -> Vec<SegmentOutline> {
-        let (mut from, mut outlines) = (from.max(self.start), Vec::new());
+        let mut from = from.max(self.start);
+        let mut outlines = Vec::new();
         while from < self.end() {
             let end = self.end().min((from / size + 1) * size);
             let newest = self.newest(from..end);
@@ -86,10 +87,8 @@ impl Log {
     }
 
     pub(super) fn read(&self, offsets: Range<i64>) -> Result<Excerpt> {
-        let (start, end) = (
-            offsets.start,
-            offsets.end.min(offsets.start + CHUNK_RECORDS),
-        );
+        let start = offsets.start;
+        let end = offsets.end.min(offsets.start + CHUNK_RECORDS);
         if start < self.start || end > self.end() {
             return Err(Error::Local(format!("offset {start} is not local")));
         }

@@ -195,8 +195,9 @@ impl Simulated for Plan {
 
     fn draw(seed: u64, events: usize) -> Self {
         let mut rng = Rng::new(seed);
-        let (shape, may_be_unclean, faults) =
-            (Shape::draw(&mut rng), rng.chance(50), rng.below(20));
+        let shape = Shape::draw(&mut rng);
+        let may_be_unclean = rng.chance(50);
+        let faults = rng.below(20);
         let planned = (0..events).map(|_| Planned {
             act: act(&mut rng, may_be_unclean),
             salt: rng.next_u64(),

@@ -176,10 +176,8 @@ impl Store for Link {
         if self.fault("upload acknowledged but not stored") {
             return Ok(());
         }
-        let (name, bytes) = (
-            name.to_owned(),
-            self.damage(bytes, 0x01, "upload cut", "bit flipped in an upload"),
-        );
+        let name = name.to_owned();
+        let bytes = self.damage(bytes, 0x01, "upload cut", "bit flipped in an upload");
         self.write("upload lands late", |prefix| {
             drop(prefix.objects.borrow_mut().insert(name, bytes));
         })
@@ -206,7 +204,8 @@ impl Store for Link {
     }
 
     fn list(&self, directory: &str) -> Listing {
-        let (this, directory) = (self.clone(), format!("{directory}/"));
+        let this = self.clone();
+        let directory = format!("{directory}/");
         let listing = async move {
             stream::iter(match this.travel().await {
                 Ok(()) => this.listing(&directory),

@@ -273,7 +273,8 @@ impl Cluster {
         ) else {
             return false;
         };
-        let (before, command) = (self.view.clone(), Command::UpdateRemote(change.clone()));
+        let before = self.view.clone();
+        let command = Command::UpdateRemote(change.clone());
         let decision = decide(
             settings,
             &before.image,

@@ -97,7 +97,8 @@ impl World<'_> {
                 self.ledger.is_hazard(*call, false)
             }
             Message::Marker(Marker { append, begun, .. }) => {
-                let (id, epoch) = (append.id.get(), append.epoch.get());
+                let id = append.id.get();
+                let epoch = append.epoch.get();
                 append.version == TxnVersion::V1
                     && self.ledger.begun_count(Producer { id, epoch }) != *begun
             }
@@ -154,7 +155,8 @@ impl World<'_> {
     fn verify(&mut self, call: Call, write: usize) -> Result<(), Violation> {
         let written = &self.ledger.writes[write];
         let transaction = &self.ledger.transactions[written.transaction];
-        let (log, (id, epoch)) = (&self.logs[written.log], ids_of(transaction.producer));
+        let log = &self.logs[written.log];
+        let (id, epoch) = ids_of(transaction.producer);
         let is_open = log.producers.get(id).and_then(ProducerEntry::open_epoch) == Some(epoch);
         let verification = Verification {
             write,
@@ -185,7 +187,8 @@ impl World<'_> {
 
     fn write(&mut self, call: Call, verification: Verification) -> Result<(), Violation> {
         let Verification { write, context, .. } = verification;
-        let (written, waiter) = (&self.ledger.writes[write], Waiter::Write(call, write));
+        let written = &self.ledger.writes[write];
+        let waiter = Waiter::Write(call, write);
         let (id, epoch) = ids_of(self.ledger.transactions[written.transaction].producer);
         if self.logs[written.log].leader_epoch != verification.leader_epoch {
             self.answer_as_unclear(waiter);
@@ -384,7 +387,8 @@ impl World<'_> {
     }
 
     pub(super) fn send_markers(&mut self) {
-        let (now, mut due) = (self.now, Vec::new());
+        let now = self.now;
+        let mut due = Vec::new();
         for (number, job) in self.jobs.iter_mut().filter(|(_, it)| it.again_at <= now) {
             job.again_at = now + MARKER_PAUSE;
             let (id, epoch) = ids_of(job.markers.producer);

@@ -359,7 +359,8 @@ impl Ledger {
 
     fn raise_floors(&mut self, transaction: usize) {
         for write in &self.transactions[transaction].writes {
-            let (it, floor) = (&self.writes[*write], &mut self.floors[write % OFFSET_KEYS]);
+            let it = &self.writes[*write];
+            let floor = &mut self.floors[write % OFFSET_KEYS];
             if it.log == OFFSETS {
                 *floor = it.at.max(*floor);
             }

@@ -97,7 +97,8 @@ impl Log {
         let stamped = BatchMut::parse(&mut bytes);
         stamped.map_err(malformed)?.stamp(base, epoch);
         let batch = BatchView::parse(&bytes).map_err(malformed)?;
-        let (header, states) = (*batch.header(), &self.producers);
+        let header = *batch.header();
+        let states = &self.producers;
         let mut staged = StagedProducers::new();
         if let Some(append) = ProducerAppend::of(&header) {
             let verdict = states.check(&staged, &append, origin);

@@ -156,7 +156,9 @@ impl Simulated for Plan {
     fn draw(seed: u64, events: usize) -> Self {
         let mut rng = Rng::new(seed);
         let shape = Shape::draw(&mut rng);
-        let (calm, pauses, has_jumps) = (65 + rng.below(30), rng.below(30), rng.chance(40));
+        let calm = 65 + rng.below(30);
+        let pauses = rng.below(30);
+        let has_jumps = rng.chance(40);
         // About half of the events have no effect, because every client is waiting.
         let count = 2 * (events + rng.index(events / 2 + 1));
         let planned = (0..count).map(|_| Planned {

@@ -336,7 +336,8 @@ impl<'p> World<'p> {
         for message in self.network.arrived(self.now) {
             self.deliver(message)?;
         }
-        let (states, offsets) = (cx!(self, transactions), cx!(self, groups));
+        let states = cx!(self, transactions);
+        let offsets = cx!(self, groups);
         let is_healed = self.network.is_healed;
         let progress = if is_healed {
             100

@@ -17,14 +17,16 @@ pub(super) const ALL: &[Mutation] = &[
 /// Two transactions at one time, in another order on each of their keys.
 fn g0(story: &mut Story) {
     story.swap_sends(13, 1, 2);
-    let (first, second) = (story.sent(12, 1), story.sent(12, 2));
+    let first = story.sent(12, 1);
+    let second = story.sent(12, 2);
     let cycle = [(first, Dependency::Ww), (second, Dependency::Ww)];
     story.expect_cycle(Class::G0, &cycle);
 }
 
 /// The transaction that writes first polls what the other writes.
 fn g1c(story: &mut Story) {
-    let (first, second) = (story.sent(12, 1), story.sent(12, 2));
+    let first = story.sent(12, 1);
+    let second = story.sent(12, 2);
     story.records(first, 13).push(record((2, 2)));
     let cycle = [(first, Dependency::Ww), (second, Dependency::Wr)];
     story.expect_cycle(Class::G1c, &cycle);
@@ -33,7 +35,8 @@ fn g1c(story: &mut Story) {
 /// A send that began after another had ended precedes it in the log.
 fn g0_realtime(story: &mut Story) {
     story.swap_sends(10, 7, 8);
-    let (first, second) = (story.sent(10, 8), story.sent(10, 7));
+    let first = story.sent(10, 8);
+    let second = story.sent(10, 7);
     let cycle = [(first, Dependency::Realtime), (second, Dependency::Ww)];
     story.expect_cycle(Class::G0Realtime, &cycle);
 }
@@ -52,7 +55,8 @@ fn g1c_process(story: &mut Story) {
     let polled = Some(vec![(Key(10), vec![record((19, 17))])]);
     let added = [poll(Kind::Invoke, None), poll(Kind::Ok, polled)];
     story.insert_behind(begin - 1, added);
-    let (reader, writer) = (begin + 1, story.sent(10, 17));
+    let reader = begin + 1;
+    let writer = story.sent(10, 17);
     story.expect_records(Class::FutureRead, 10, &[(19, 17)], &[writer, reader]);
     let cycle = [(reader, Dependency::Process), (writer, Dependency::Wr)];
     story.expect_cycle(Class::G1cProcess, &cycle);

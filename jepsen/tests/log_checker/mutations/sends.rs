@@ -29,7 +29,8 @@ fn int_nonmonotonic_send(story: &mut Story) {
 /// allowed, and so is the resulting cycle of writes.
 fn int_send_skip(story: &mut Story) {
     story.swap_sends(10, 4, 5);
-    let (outer, inner) = (story.sent(10, 3), story.sent(10, 4));
+    let outer = story.sent(10, 3);
+    let inner = story.sent(10, 4);
     story.expect_pair(Class::IntSendSkip, 10, [(2, 3), (4, 5)], &[outer], 2);
     let cycle = [(outer, Dependency::Ww), (inner, Dependency::Ww)];
     story.expect_cycle(Class::G0, &cycle);
@@ -38,7 +39,8 @@ fn int_send_skip(story: &mut Story) {
 /// A producer's later send precedes its earlier one in the log.
 fn nonmonotonic_send(story: &mut Story) {
     story.swap_sends(10, 14, 15);
-    let (first, second) = (story.sent(10, 15), story.sent(10, 14));
+    let first = story.sent(10, 15);
+    let second = story.sent(10, 14);
     let pair = [(16, 15), (15, 14)];
     story.expect_pair(Class::NonmonotonicSend, 10, pair, &[first, second], -1);
     let cycle = [(first, Dependency::Process), (second, Dependency::Ww)];

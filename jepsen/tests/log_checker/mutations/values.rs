@@ -276,9 +276,11 @@ fn phantom(story: &mut Story) {
 
 /// The send begins when its value has long been read. The public checker calls that a cycle, which it allows.
 fn future_read(story: &mut Story) {
-    let (end, reader) = (story.sent(10, 17), story.polled(READER, 10, 17));
+    let end = story.sent(10, 17);
+    let reader = story.polled(READER, 10, 17);
     story.move_behind(end, reader);
-    let (end, reader) = (story.sent(10, 17), story.polled(READER, 10, 17));
+    let end = story.sent(10, 17);
+    let reader = story.polled(READER, 10, 17);
     story.expect_records(Class::FutureRead, 10, &[(19, 17)], &[end, reader]);
     let cycle = [(reader, Dependency::Realtime), (end, Dependency::Wr)];
     story.expect_cycle(Class::G1cRealtime, &cycle);

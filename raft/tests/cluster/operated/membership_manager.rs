@@ -46,7 +46,8 @@ impl Process {
 
 impl ClusterWithOperator {
     pub(super) async fn maintain_membership(self: Rc<Self>, process: Process) {
-        let (raft, mut confirmed) = (&process.raft, None);
+        let raft = &process.raft;
+        let mut confirmed = None;
         loop {
             sleep(Duration::from_millis(150)).await;
             if !self.is_running(&process) {
@@ -54,7 +55,8 @@ impl ClusterWithOperator {
             } else if raft.leader() != Some(raft.node()) {
                 continue;
             }
-            let (metrics, mut seating) = (raft.metrics(), process.voter_selection_input());
+            let metrics = raft.metrics();
+            let mut seating = process.voter_selection_input();
             if confirmed != Some(metrics.term) {
                 confirmed = raft.barrier().await.ok().map(|_| metrics.term);
                 continue;

@@ -12,7 +12,8 @@ use crate::history::HashingStateMachine;
 impl ClusterWithOperator {
     /// Performs one random action or injects one random fault.
     pub(super) async fn take_random_action(self: &Rc<Self>) {
-        let (node, directory) = (self.pick_random(&NODE_IDS), None);
+        let node = self.pick_random(&NODE_IDS);
+        let directory = None;
         match self.random_below(40) {
             0..=7 => self.start_node(node).await,
             8..=13 => self.start_node_wiping_pre_recovery_disk(node).await,
@@ -94,7 +95,8 @@ impl ClusterWithOperator {
             .find_leader_that_can_commit()
             .await
             .is_some_and(|leader| {
-                let (metrics, seating) = (leader.raft.metrics(), leader.voter_selection_input());
+                let metrics = leader.raft.metrics();
+                let seating = leader.voter_selection_input();
                 let is_settled =
                     metrics.voter_sets.len() == 1 && metrics.membership_at <= metrics.applied;
                 let all_stay = metrics
@@ -146,11 +148,10 @@ impl ClusterWithOperator {
         if applied % 2 == 0 {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         }
-        let (mut host, history) = (
-            self.host(node).unwrap(),
-            process.history.copy_for_recovered_quorum(applied),
-        );
-        let (fs, dir) = (host.disk.disk.mount(), Path::new(DIR));
+        let mut host = self.host(node).unwrap();
+        let history = process.history.copy_for_recovered_quorum(applied);
+        let fs = host.disk.disk.mount();
+        let dir = Path::new(DIR);
         let (mut machine, state) = HashingStateMachine::new(node, history.clone());
         let remains = Remains::read(&fs, dir, &mut machine).unwrap();
         let last = state.current_state().last;

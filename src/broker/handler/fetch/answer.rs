@@ -190,7 +190,8 @@ fn record_traffic(target: &PartitionToRead, read: &PartitionRead, is_follower: b
 }
 
 fn create_session(cx: &Context, admitted: &AdmittedFetch) -> i32 {
-    let (ask, visit) = (&admitted.fetch.session, &admitted.visit);
+    let ask = &admitted.fetch.session;
+    let visit = &admitted.visit;
     let holder = (!ask.is_follower).then(|| cx.memory_account());
     let id = lock_session_cache(cx).create_within_client_memory_limit(
         holder.as_ref(),

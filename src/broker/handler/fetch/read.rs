@@ -460,7 +460,8 @@ fn find_divergence(
         None => view.log.end_offset_for(last),
     };
     let found = found.ok_or(ErrorCode::OffsetOutOfRange)?;
-    let (epoch, end) = (found.epoch, found.end);
+    let epoch = found.epoch;
+    let end = found.end;
     let is_diverging = epoch < last || end < offset;
     Ok(is_diverging.then(|| EpochEndOffset {
         epoch: epoch.get(),

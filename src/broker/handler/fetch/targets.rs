@@ -74,8 +74,10 @@ impl AdmittedFetch {
         self.fetch.viewpoint.rules = image.brokers_and_acls_version();
         let viewpoint = &self.fetch.viewpoint;
         let mut is_behind = false;
-        let (follower, is_refused) = (viewpoint.follower, viewpoint.is_refused);
-        let (reads_anywhere, rack) = (viewpoint.reads_anywhere, viewpoint.rack.as_str());
+        let follower = viewpoint.follower;
+        let is_refused = viewpoint.is_refused;
+        let reads_anywhere = viewpoint.reads_anywhere;
+        let rack = viewpoint.rack.as_str();
         // Redirect consumers to a follower in their rack only from the feature level of `Reassignments` on. At a lower level, the follower
         // may run an older release, which would send the consumers back to the leader.
         let sends_nearby = cx.broker.config.broker.reads_nearby

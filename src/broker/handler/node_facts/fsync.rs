@@ -26,7 +26,8 @@ pub(super) async fn measure_sync_time(directory: &Path) -> Result<Duration, Stri
     let Ok(Ok(turn)) = timeout(PROBE_TIMEOUT, PROBE_PERMIT.acquire()).await else {
         return Err("an earlier measurement has not finished".to_owned());
     };
-    let (path, (sender, receiver)) = (directory.join(PROBE_FILE_NAME), oneshot::channel());
+    let path = directory.join(PROBE_FILE_NAME);
+    let (sender, receiver) = oneshot::channel();
     let probe = move || {
         let _ = sender.send(measure_fastest_fsync(&path));
         drop(turn);
@@ -44,7 +45,8 @@ pub(super) async fn measure_sync_time(directory: &Path) -> Result<Duration, Stri
 fn measure_fastest_fsync(path: &Path) -> io::Result<Duration> {
     let mut file = File::create(path)?;
     fs::remove_file(path)?;
-    let (began, mut fastest) = (clock::uptime(), Duration::MAX);
+    let began = clock::uptime();
+    let mut fastest = Duration::MAX;
     for _ in 0..FSYNCS_PER_PROBE_MAX {
         file.write_all(&[1; 4096])?;
         let before = clock::uptime();

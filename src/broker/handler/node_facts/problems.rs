@@ -49,7 +49,9 @@ pub(super) async fn problems_as_config_entries(
         Some(_) => return Err(ErrorCode::BrokerNotAvailable),
         None => dedicated_controller_problems(cx).await,
     };
-    let (mut entries, mut shown, mut left_out) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+    let mut entries = Vec::new();
+    let mut shown = BTreeMap::new();
+    let mut left_out = BTreeMap::new();
     for problem in &listing.problems {
         let count = shown.entry((problem.node, &problem.code)).or_insert(0);
         let reason = if !may_see_problem(cx, problem) {
@@ -111,7 +113,8 @@ pub(super) fn affected_resources(problem: &Problem) -> impl Iterator<Item = Reso
 }
 
 async fn local_problems(cx: &Context) -> Listing {
-    let (broker, id) = (cx.broker.clone(), cx.broker.id.get());
+    let broker = cx.broker.clone();
+    let id = cx.broker.id.get();
     if let Ok(Ok(listing)) = timeout(
         LOCAL_CHECK_TIMEOUT,
         spawn_blocking(move || broker.problems()),
@@ -129,7 +132,8 @@ async fn local_problems(cx: &Context) -> Listing {
 }
 
 async fn dedicated_controller_problems(cx: &Context) -> Listing {
-    let (image, quorum) = (cx.broker.metadata.image(), cx.broker.admin.quorum.metrics());
+    let image = cx.broker.metadata.image();
+    let quorum = cx.broker.admin.quorum.metrics();
     let ids = members::voters_and_observers(&quorum).map(|(id, _)| id);
     let ids = ids.filter(|id| image.node(*id).is_some_and(|node| !node.is_broker));
     let calls: Vec<_> = ids
@@ -148,10 +152,8 @@ async fn dedicated_controller_problems(cx: &Context) -> Listing {
 /// Fetches the problems of the dedicated controller `id`. The request is sent with the nodes' internal principal, not the user's.
 /// This broker later filters the problems by the user's permissions, because the controller may have no authorizer.
 async fn fetch_controller_problems(cx: Context, id: BrokerId) -> Option<Listing> {
-    let (api, version) = (
-        ApiKey::DescribeConfigs,
-        ApiKey::DescribeConfigs.served().max,
-    );
+    let api = ApiKey::DescribeConfigs;
+    let version = ApiKey::DescribeConfigs.served().max;
     let header = RequestHeader {
         api,
         version,

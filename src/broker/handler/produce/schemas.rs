@@ -103,10 +103,8 @@ pub(super) async fn refuse_invalid_batches(
         let (Some(topic), Ok(replica)) = (resolved.topics.get(entry.topic), &entry.target) else {
             continue;
         };
-        let (key, place) = (
-            replica.key(),
-            position_in_producer_sequence(cx, &topic.name, entry.partition, &batch.bytes),
-        );
+        let key = replica.key();
+        let place = position_in_producer_sequence(cx, &topic.name, entry.partition, &batch.bytes);
         let earlier = first_unchecked
             .borrow_mut()
             .remove(&key)

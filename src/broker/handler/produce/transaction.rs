@@ -105,7 +105,8 @@ pub(super) async fn verify_batches(cx: &Context, resolved: &mut ResolvedRequest)
         let Some((replica, sequence)) = transactional_target(batch) else {
             continue;
         };
-        let (replica, topic) = (replica.clone(), replica.topic().clone());
+        let replica = replica.clone();
+        let topic = replica.topic().clone();
         await_batch_that_opens_transaction(cx, &replica, claim, resolved.deadline).await;
         let verification = match begin_verification(cx, &replica, claim).await {
             Ok(verification) => verification,

@@ -462,7 +462,8 @@ fn a_malformed_request_is_forwarded_only_once() {
         let controller = world.broker.admin.controller.clone();
         let quorum = Arc::new(FakeQuorumWithLeader(Some(NodeId(2))));
         let admin = Admin::new(CLUSTER_ID.into(), controller, quorum, channel);
-        let (config, metadata) = (world.broker.config.clone(), world.broker.metadata.clone());
+        let config = world.broker.config.clone();
+        let metadata = world.broker.metadata.clone();
         let replicas = world.broker.replicas.clone();
         let broker = Arc::new(Broker::new(
             config,

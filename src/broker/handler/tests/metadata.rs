@@ -242,10 +242,8 @@ fn fenced_brokers_are_not_advertised_to_clients() {
         let response = call_api!(world, DescribeCluster, 2, describe_cluster::handle, request);
         let shown: Vec<_> = response.brokers.iter().map(|b| b.broker_id).collect();
         assert_eq!(shown, [2]);
-        let (cx, image) = (
-            world.context(ApiKey::Fetch, 16),
-            world.broker.metadata.image(),
-        );
+        let cx = world.context(ApiKey::Fetch, 16);
+        let image = world.broker.metadata.image();
         assert_eq!(advertised_endpoint(&cx, &image, to_broker_id(1)), None);
         assert!(advertised_endpoint(&cx, &image, to_broker_id(2)).is_some());
     });

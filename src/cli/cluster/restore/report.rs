@@ -60,11 +60,9 @@ impl Report for RestoreReport {
             ]);
         }
         table.write(out)?;
-        let (node, id, url) = (
-            self.node,
-            self.backup.moment_ms,
-            printable(&self.backup.url),
-        );
+        let node = self.node;
+        let id = self.backup.moment_ms;
+        let url = printable(&self.backup.url);
         writeln!(out, "\nBackup:     {id} in {url}")?;
         writeln!(
             out,

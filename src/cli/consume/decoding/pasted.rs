@@ -137,9 +137,8 @@ impl Parsed {
     }
 
     fn read(&self, framed: Option<&Framed<'_>>, bytes: &[u8]) -> Reading {
-        let (format, bare) = (self.schema.format(), || {
-            self.schema.decode(&self.message, bytes)
-        });
+        let format = self.schema.format();
+        let bare = || self.schema.decode(&self.message, bytes);
         let Some(framed) = framed else {
             return Reading::new(None, format, bare());
         };

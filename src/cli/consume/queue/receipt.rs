@@ -27,13 +27,17 @@ pub(super) fn print(
     printer: &mut Printer,
     verdict: Verdict,
 ) -> (Vec<AcknowledgeTopic>, Result<()>) {
-    let (mut topics, mut refusal, mut outcome) = (Vec::new(), Ok(()), Ok(()));
+    let mut topics = Vec::new();
+    let mut refusal = Ok(());
+    let mut outcome = Ok(());
     for topic in &response.responses {
-        let (topic_id, mut partitions) = (topic.topic_id, Vec::new());
+        let topic_id = topic.topic_id;
+        let mut partitions = Vec::new();
         let known = metadata.topics.iter().find(|(_, one)| one.id == topic_id);
         let name = known.map_or_else(|| topic_id.to_string(), |(name, _)| name.clone());
         for data in &topic.partitions {
-            let (partition_index, mut offsets) = (data.partition_index, Vec::new());
+            let partition_index = data.partition_index;
+            let mut offsets = Vec::new();
             if let Err(error) = told(data.error_code, data.error_message.as_deref()) {
                 refusal = Err(error).context(format!("{name}-{partition_index}"));
             } else if outcome.is_ok() {

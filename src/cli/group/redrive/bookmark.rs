@@ -23,7 +23,8 @@ async fn stored(client: &mut Client, name: &str) -> Result<Bookmark> {
     let partitions = partitions.with_context(|| {
         format!("cannot read the group {name}, which records the letters that were sent back")
     })?;
-    let (mut offsets, mut expired) = (BTreeMap::new(), BTreeMap::new());
+    let mut offsets = BTreeMap::new();
+    let mut expired = BTreeMap::new();
     for (place, partition) in partitions {
         told(partition.error, None)?;
         expired.extend(partition.counts.expired.map(|count| (place.clone(), count)));

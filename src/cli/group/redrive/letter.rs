@@ -51,7 +51,8 @@ impl Letter {
     /// Distinguishes letters that refer to the same offset because their topic was deleted and
     /// recreated between them.
     pub(super) fn digest(&self) -> u64 {
-        let (mut hasher, record) = (DefaultHasher::new(), &self.record);
+        let mut hasher = DefaultHasher::new();
+        let record = &self.record;
         (&record.key, &record.value, &record.headers).hash(&mut hasher);
         hasher.finish()
     }

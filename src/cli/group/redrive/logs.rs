@@ -306,7 +306,10 @@ impl Logs {
 }
 
 fn decode(bytes: &[u8], range: &Range<i64>, count: usize) -> Result<Page> {
-    let (mut records, mut next, mut size, mut header_count) = (BTreeMap::new(), range.start, 0, 0);
+    let mut records = BTreeMap::new();
+    let mut next = range.start;
+    let mut size = 0;
+    let mut header_count = 0;
     for batch in Batches::new(bytes) {
         let batch = match batch {
             _ if size >= READ_BYTES => break,
@@ -340,7 +343,8 @@ fn decode(bytes: &[u8], range: &Range<i64>, count: usize) -> Result<Page> {
                 .headers
                 .into_iter()
                 .map(|it| (it.key.to_vec(), it.value.map(Vec::from)));
-            let (key, value) = (record.key.map(Vec::from), record.value.map(Vec::from));
+            let key = record.key.map(Vec::from);
+            let value = record.value.map(Vec::from);
             records.insert(
                 offset,
                 Record {

@@ -40,7 +40,8 @@ async fn others(client: &mut Client, group: &str, topics: &[String]) -> Result<B
     for broker in metadata.brokers.into_keys() {
         let link = client.broker(broker)?;
         let answer = link.call(&ListGroupsRequest::default()).await?;
-        let (response, mut consumers) = (answer.decode()?, Vec::new());
+        let response = answer.decode()?;
+        let mut consumers = Vec::new();
         answer.check(response.error_code)?;
         for other in response.groups.iter().filter(|it| it.group_id != group) {
             let name = other.group_id.to_string();

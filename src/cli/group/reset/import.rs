@@ -35,7 +35,8 @@ pub(crate) struct Options {
 }
 
 pub(crate) async fn run(options: Options) -> Result<()> {
-    let (group, name) = (options.group, options.file.display());
+    let group = options.group;
+    let name = options.file.display();
     let bytes = input_file::read(&options.file).with_context(|| format!("cannot read {name}"))?;
     let file = offsets_file::parse(&bytes, &group)
         .with_context(|| format!("nothing was imported from {name}"))?;

@@ -6,10 +6,8 @@ use super::{Plan, Position, RecoveryReport};
 use crate::output::{Report, Table, joined, printable};
 
 pub(super) fn write_findings(report: &RecoveryReport, out: &mut dyn Write) -> io::Result<()> {
-    let (node, cluster) = (
-        report.inventory.node,
-        printable(&report.inventory.cluster_id),
-    );
+    let node = report.inventory.node;
+    let cluster = printable(&report.inventory.cluster_id);
     write!(out, "Node {node} of cluster {cluster} has ")?;
     match report.inventory.metadata {
         Some(Position { term, index }) => {

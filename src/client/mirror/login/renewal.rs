@@ -157,7 +157,8 @@ impl Renewal {
     }
 
     async fn resolve(&self) -> Result<Stored, String> {
-        let (mut stored, allowlist) = (self.stored.clone(), self.allowlist.clone());
+        let mut stored = self.stored.clone();
+        let allowlist = self.allowlist.clone();
         let read = tokio::task::spawn_blocking(move || {
             for value in stored.values() {
                 if let Value::Reference { reference } = value {

@@ -108,10 +108,8 @@ pub(super) fn adopt_store_prefix(
     tiered: &[[u8; 16]],
 ) -> Result<Vec<Record>, RemoteError> {
     super::validate_object_store_id(id)?;
-    let (mut store, mut records) = (
-        image.remote().store().cloned().unwrap_or_default(),
-        Vec::new(),
-    );
+    let mut store = image.remote().store().cloned().unwrap_or_default();
+    let mut records = Vec::new();
     if store.id.as_deref() != Some(id) {
         if image.remote().is_in_use() || !image.is_recovered() {
             return Err(RemoteError::InUse);

@@ -430,10 +430,8 @@ fn below_level_7_enabling_unclean_elections_triggers_an_election() {
 
 #[test]
 fn deleted_topic_retention_is_cluster_wide_and_survives_replacing_all_configs() {
-    let (mut world, key) = (
-        one_broker_with_topic(),
-        ottla_config::DELETED_TOPIC_RETENTION,
-    );
+    let mut world = one_broker_with_topic();
+    let key = ottla_config::DELETED_TOPIC_RETENTION;
     let refused = alter_broker_configs(&mut world, "1", vec![op_setting_config(key, "0")]);
     assert!(matches!(
         refused,

@@ -85,7 +85,8 @@ fn an_invalid_directory_assignment_does_not_fail_the_valid_ones() {
     let mut world = world_with_two_dirs_on_broker_3(&[3, 1]);
     let topic = world.topic("t").id();
     let unknown = TopicId::new(Uuid::from_u128(1 << 100));
-    let (here, nowhere) = (broker_3_dirs()[0], DIRECTORY_UNASSIGNED);
+    let here = broker_3_dirs()[0];
+    let nowhere = DIRECTORY_UNASSIGNED;
     let command = |epoch| {
         let here = vec![(unknown, vec![0]), (topic, vec![-1, 7, 0, 0])];
         let directories = vec![

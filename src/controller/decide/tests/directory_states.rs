@@ -105,10 +105,8 @@ fn a_coordinator_with_a_full_disk_is_replaced_only_if_its_successor_can_commit()
 
 #[test]
 fn a_full_directory_does_not_affect_replicas_in_another_directory() {
-    let (full, other) = (
-        registration(3).directories[0],
-        registration(9).directories[0],
-    );
+    let full = registration(3).directories[0];
+    let other = registration(9).directories[0];
     let mut world = TestCluster::with_brokers(settings(), 2);
     world.register_and_unfence(RegisterBroker {
         directories: vec![full, other],

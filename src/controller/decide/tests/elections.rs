@@ -18,7 +18,8 @@ fn world_with_non_preferred_leader(settings: Settings) -> TestCluster {
 /// Adds broker 1 to the ISR again.
 fn add_broker_1_to_isr(world: &mut TestCluster) {
     let partition = world.partition("t", 0);
-    let (leader_epoch, partition_epoch) = (partition.leader_epoch, partition.partition_epoch);
+    let leader_epoch = partition.leader_epoch;
+    let partition_epoch = partition.partition_epoch;
     let members = [2, 3, 1].map(|id| (id, world.broker_epoch(id).get()));
     let one = AlterPartitionOne {
         partition: 0,

@@ -20,7 +20,8 @@ fn report_broker_1_health(world: &mut TestCluster, ailment: Option<Ailment>) {
 
 fn request_broker_2_as_leader(world: &mut TestCluster) {
     world.reassign(Some(&[2, 1, 3])).unwrap();
-    let (kind, partitions) = (ElectionKind::Preferred, None);
+    let kind = ElectionKind::Preferred;
+    let partitions = None;
     world.run(Command::ElectLeaders(ElectLeaders { kind, partitions }));
 }
 

@@ -179,7 +179,8 @@ fn an_invalid_isr_change_gets_the_error_of_the_first_failed_check() {
     send_isr_change(&mut world, 2, one).unwrap();
     let partition = world.partition("t", 0).clone();
     assert_eq!(partition.leader, Some(broker(2)));
-    let (leader_epoch, state) = (partition.leader_epoch, partition.partition_epoch);
+    let leader_epoch = partition.leader_epoch;
+    let state = partition.partition_epoch;
     assert!(leader_epoch.get() > 0 && state.get() > 1);
     let good = isr_change(&world, &[2, 3]);
     let bad = || AlterPartitionOne {
@@ -437,7 +438,8 @@ fn an_uncleanly_elected_leader_reports_its_recovery() {
 #[test]
 fn a_second_change_of_a_partition_in_one_request_is_rejected() {
     let mut world = four_broker_world();
-    let (first, second) = (isr_change(&world, &[1, 2]), isr_change(&world, &[1, 3]));
+    let first = isr_change(&world, &[1, 2]);
+    let second = isr_change(&world, &[1, 3]);
     let altered = send_isr_changes(&mut world, 1, vec![first, second]);
     assert!(altered[0].is_ok());
     assert_eq!(altered[1], Err(AlterPartitionError::Duplicate));

@@ -247,7 +247,8 @@ fn only_the_latest_thousand_purges_are_remembered_while_all_brokers_are_running(
 #[test]
 fn a_soft_deleted_topic_keeps_only_the_first_pending_txn_marker_of_a_producer() {
     let (mut world, id) = world_and_topic_id();
-    let (broker, epoch) = (broker(1), world.broker_epoch(1));
+    let broker = broker(1);
+    let epoch = world.broker_epoch(1);
     world.run(Command::AllocateProducerIds { broker, epoch });
     world.soft_delete_topic("t").unwrap();
     let marker = |is_commit, partitions| DeferredMarker {

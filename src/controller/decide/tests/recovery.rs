@@ -197,7 +197,8 @@ fn a_log_with_a_later_epoch_wins_only_if_it_extends_the_logs_of_the_last_isr() {
         let mut world = world_after_power_cut(&[]);
         let mut inquiry = Inquiry::default();
         world.request_log_reports(&mut inquiry);
-        let (epoch, start) = (LeaderEpoch::from(1), Offset::from_wire(start).unwrap());
+        let epoch = LeaderEpoch::from(1);
+        let start = Offset::from_wire(start).unwrap();
         let former_leader = LogReport {
             epochs: vec![EpochEntry { epoch, start }],
             ..world.log_report((1, 1, 80, true))
@@ -504,7 +505,8 @@ fn an_unclean_election_picks_the_most_complete_reported_log() {
             let chosen = is_operator.then(|| Inquiry::chosen([world.partition_key()].into()));
             chosen.unwrap_or_default()
         };
-        let (first, second) = (inquiry(), inquiry());
+        let first = inquiry();
+        let second = inquiry();
         let outcome = world.run(Command::ElectLeaders(ElectLeaders {
             kind: ElectionKind::Unclean,
             partitions: None,
@@ -636,7 +638,8 @@ fn a_quorum_recovery_raises_the_level_to_9_and_blocks_downgrades_below_it() {
 #[test]
 fn a_quorum_recovery_adds_unknown_surviving_logs_to_the_metadata() {
     let mut world = world_with_min_isr_2(&[]);
-    let (known, other) = (world.topic("t").id(), TopicId::from_random(7).unwrap());
+    let known = world.topic("t").id();
+    let other = TopicId::from_random(7).unwrap();
     let log = |topic, partition| SurvivingLog {
         node: broker(4),
         directory: registration(4).directories[0],

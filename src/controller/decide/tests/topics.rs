@@ -541,7 +541,8 @@ proptest! {
         // With a single rack, the unfenced brokers' leader counts differ by at most one.
         if rack_count == 1 {
             let leads = led.iter().zip(&racks).filter(|(_, (_, fenced))| !fenced).map(|(n, _)| *n);
-            let (min, max) = (leads.clone().min().unwrap(), leads.max().unwrap());
+            let min = leads.clone().min().unwrap();
+            let max = leads.max().unwrap();
             prop_assert!(max - min <= 1, "{led:?}");
         }
     }

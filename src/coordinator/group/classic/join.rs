@@ -171,7 +171,8 @@ impl ClassicGroup {
         let known = ClassicMember::from_join(join.member.clone(), join);
         self.members.update_details(known);
         self.defer_join_response(&join.member, ask, fx);
-        let (id, said) = (&join.member, Said(join.reason.as_deref()));
+        let id = &join.member;
+        let said = Said(join.reason.as_deref());
         self.on_membership_change(cx, format_args!("{id} rejoins{said}"), fx);
         Ok(())
     }

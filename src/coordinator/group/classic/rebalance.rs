@@ -125,7 +125,8 @@ impl ClassicGroup {
         }
         self.generation = next_generation(self.generation);
         self.protocol = self.members.choose_protocol();
-        let (generation, count) = (self.generation, self.members.len());
+        let generation = self.generation;
+        let count = self.members.len();
         fx.note(format_args!(
             "generation {generation} starts with {count} member(s)"
         ));

@@ -137,7 +137,8 @@ impl ConsumerGroup {
             SenderMembership::Known => self.durable_state.member(id),
             SenderMembership::Replaces(old) => self.durable_state.member(old),
         };
-        let (before, wanted) = (known.cloned(), member_from_heartbeat(known, heartbeat));
+        let before = known.cloned();
+        let wanted = member_from_heartbeat(known, heartbeat);
         let old_pattern = before
             .as_ref()
             .and_then(|before| before.topics_regex.as_ref());

@@ -195,7 +195,8 @@ fn split_partitions_by(
     partitions: &Partitions,
     is_first: impl Fn(TopicId, PartitionIndex) -> bool,
 ) -> (Partitions, Partitions) {
-    let (mut first, mut second) = (BTreeMap::new(), BTreeMap::new());
+    let mut first = BTreeMap::new();
+    let mut second = BTreeMap::new();
     for (topic, indexes) in partitions {
         let (these, those): (BTreeSet<_>, BTreeSet<_>) =
             indexes.iter().partition(|index| is_first(*topic, **index));

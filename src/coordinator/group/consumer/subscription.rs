@@ -159,7 +159,8 @@ impl ConsumerGroup {
             epoch: self.durable_state.epoch().saturating_add(1),
             metadata_hash,
         };
-        let (epoch, count) = (value.epoch, self.durable_state.members().len());
+        let epoch = value.epoch;
+        let count = self.durable_state.members().len();
         fx.note(format_args!(
             "group epoch {epoch} starts with {count} member(s)"
         ));

@@ -71,7 +71,8 @@ impl World {
 
     fn grow_topic_to(&mut self, name: &str, count: i32) {
         let topic = self.image.topics().by_name(name).unwrap();
-        let (id, from) = (topic.id().to_bytes(), topic.partition_count());
+        let id = topic.id().to_bytes();
+        let from = topic.partition_count();
         self.apply_partition_records(id, i32::try_from(from).unwrap()..count);
     }
 

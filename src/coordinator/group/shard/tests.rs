@@ -354,10 +354,8 @@ fn old_offsets_expire_and_their_empty_group_is_deleted() {
     world.send_request(commit_request("g", 7));
     world.append_batches();
     world.advance_high_watermark();
-    let (retention, interval) = (
-        world.settings.offsets_retention,
-        world.settings.offsets_retention_check_interval,
-    );
+    let retention = world.settings.offsets_retention;
+    let interval = world.settings.offsets_retention_check_interval;
     world.tick_after(retention.saturating_sub(interval));
     world.append_batches();
     world.advance_high_watermark();

@@ -42,7 +42,8 @@ pub(super) fn assign_topic(topic: &TopicImage, subscribers: Vec<&mut Partitions>
 /// Returns a bin for each item, such that the bins' item counts differ by at most one. `bins` has each item's previous bin, if any. An
 /// item stays in its previous bin if that bin has room.
 fn distribute_items_evenly(mut bins: Vec<Option<usize>>, bin_count: usize) -> Vec<usize> {
-    let (share, mut extras) = (bins.len() / bin_count, bins.len() % bin_count);
+    let share = bins.len() / bin_count;
+    let mut extras = bins.len() % bin_count;
     let mut loads = vec![0; bin_count];
     let mut admit = |bin: usize| {
         let is_extra = loads[bin] == share && extras > 0;

@@ -155,7 +155,8 @@ impl ShareGroup {
             .offsets(image)
             .into_iter()
             .filter_map(|((id, index), stored)| {
-                let (topic, partition) = (image.topics().by_id(id)?.name().clone(), index.get());
+                let topic = image.topics().by_id(id)?.name().clone();
+                let partition = index.get();
                 Some((TopicPartition { topic, partition }, stored.progress?.start))
             });
         let mut starts: Vec<_> = starts.collect();

@@ -164,7 +164,8 @@ impl Versioned<'_> for Stored {
             broker_epoch: r.i64()?,
             serial: r.i64()?,
         };
-        let (revision, start) = (Revision(r.i64()?), r.i64()?);
+        let revision = Revision(r.i64()?);
+        let start = r.i64()?;
         if start < 0 {
             return Ok(Self {
                 claim,
@@ -172,7 +173,9 @@ impl Versioned<'_> for Stored {
                 progress: None,
             });
         }
-        let (log_epoch, dead, mut end) = (r.i32()?, r.i64()?, start);
+        let log_epoch = r.i32()?;
+        let dead = r.i64()?;
+        let mut end = start;
         let spans = r.array(|r| {
             end = end.max(r.i64()?);
             let fate = match r.i8()? {

@@ -136,8 +136,9 @@ fn the_leader_hands_over_only_to_a_voter_that_works_with_more_brokers() {
 
 #[test]
 fn a_sidelined_node_returns_after_a_stable_period_that_grows_with_each_relapse() {
-    let (mut history, mut sidelined, mut changes) =
-        (AilmentHistory::new(MonoMillis::ZERO), None, Vec::new());
+    let mut history = AilmentHistory::new(MonoMillis::ZERO);
+    let mut sidelined = None;
+    let mut changes = Vec::new();
     for second in 0..300 {
         let is_sick = matches!(second, 0..=3 | 10..=20 | 40 | 100..=110);
         let symptoms = Symptoms {

@@ -46,7 +46,8 @@ pub(super) fn build(
     settings::of_cluster(kafka, config, &mut image, report)?;
 
     for (id, topic) in &kafka.topics {
-        let (id, name) = (id.into_bytes(), &topic.name);
+        let id = id.into_bytes();
+        let name = &topic.name;
         check_name(name)
             .map_err(|error| anyhow!("the topic {name:?} has an illegal name: {error}"))?;
         let mut records = vec![Record::Topic {

@@ -52,7 +52,8 @@ pub(super) fn find(
     node: BrokerId,
     report: &mut ImportReport,
 ) -> Result<Vec<Job>> {
-    let (mut jobs, mut found) = (Vec::new(), BTreeSet::new());
+    let mut jobs = Vec::new();
+    let mut found = BTreeSet::new();
     for (directory, dir) in dirs.iter().enumerate() {
         let checkpoints = [
             dir.checkpoint(LOG_START_FILE)?,
@@ -160,10 +161,12 @@ pub(super) fn import(
     progress: Progress,
     report: &mut ImportReport,
 ) -> Result<Vec<JournalEntry>> {
-    let (next, writes) = (AtomicUsize::new(0), AtomicBool::new(writes));
+    let next = AtomicUsize::new(0);
+    let writes = AtomicBool::new(writes);
     let work = |job: &Job| {
         let dir = &target.dirs[job.directory];
-        let (to, mut groups) = (dir.path.join(job.name()), BTreeSet::new());
+        let to = dir.path.join(job.name());
+        let mut groups = BTreeSet::new();
         let options = ImportOptions {
             to: writes.load(Ordering::Relaxed).then_some(to.as_path()),
             links_on: (!request.copies_all).then_some(dir.device),
@@ -196,14 +199,16 @@ pub(super) fn import(
         // The threads end when the receiver is dropped.
         let (sender, results) = sync_channel(THREAD_COUNT);
         for sender in std::iter::repeat_n(sender, THREAD_COUNT) {
-            let (next, work) = (&next, &work);
+            let next = &next;
+            let work = &work;
             std::thread::Builder::new().spawn_scoped(scope, move || {
                 while let Some(job) = jobs.get(next.fetch_add(1, Ordering::Relaxed))
                     && sender.send((job, work(job))).is_ok()
                 {}
             })?;
         }
-        let (mut entries, mut reported_at) = (Vec::new(), clock::mono());
+        let mut entries = Vec::new();
+        let mut reported_at = clock::mono();
         for (done, (job, result)) in (1..).zip(results) {
             match result? {
                 Verdict::Taken(log, groups) => {
@@ -233,7 +238,8 @@ impl Job {
     }
 
     fn note(&self, log: &ImportedLog, report: &mut ImportReport) {
-        let (name, end) = (self.name(), log.log_end);
+        let name = self.name();
+        let end = log.log_end;
         report.linked_bytes += log.linked_bytes;
         report.copied_bytes += log.copied_bytes;
         if let Ok(at) = report

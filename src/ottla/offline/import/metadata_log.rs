@@ -107,7 +107,8 @@ fn replay(dir: &Path) -> Result<MetadataLog> {
         .iter()
         .filter_map(|file| Some((snapshot_end(&file.name)?, &file.name)));
     if let Some((covered, name)) = snapshots.filter(|(it, _)| it.offset > Offset::ZERO).max() {
-        let (path, mut is_whole) = (dir.join(name), false);
+        let path = dir.join(name);
+        let mut is_whole = false;
         let found = each_batch(&path, &mut |batch| {
             let records = batch.records(RECORDS_BYTES_MAX)?;
             is_whole = records

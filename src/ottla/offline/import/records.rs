@@ -124,8 +124,9 @@ impl KafkaMetadata {
                 self.brokers.insert(reader.i32()?, broker(version, reader)?);
             }
             (kind::BROKER_CHANGE, 0..=3) => {
-                let (id, _epoch, online) =
-                    (reader.i32()?, reader.i64()?, tagged_directories(reader, 2)?);
+                let id = reader.i32()?;
+                let _epoch = reader.i64()?;
+                let online = tagged_directories(reader, 2)?;
                 if let Some(broker) = self.brokers.get_mut(&id).filter(|_| !online.is_empty()) {
                     broker.directories = online;
                 }
@@ -205,7 +206,8 @@ impl KafkaMetadata {
                 self.acls.remove(&reader.uuid()?);
             }
             (kind::QUOTA, 0) => {
-                let (key, value) = ((entity(reader)?, text(reader)?), reader.f64()?);
+                let key = (entity(reader)?, text(reader)?);
+                let value = reader.f64()?;
                 if reader.bool()? {
                     self.quotas.remove(&key);
                 } else {
@@ -213,8 +215,9 @@ impl KafkaMetadata {
                 }
             }
             (kind::TOKEN, 0) => {
-                let (owner, _requester, _renewers) =
-                    (text(reader)?, text(reader)?, reader.array(text)?);
+                let owner = text(reader)?;
+                let _requester = text(reader)?;
+                let _renewers = reader.array(text)?;
                 let _times = (reader.i64()?, reader.i64()?, reader.i64()?);
                 self.tokens.insert(text(reader)?, owner);
             }
@@ -292,7 +295,8 @@ fn broker(version: u32, reader: &mut Reader<'_>) -> Result<Broker, DecodeError> 
         it.skip_tags()
     })?;
     let rack = reader.nullable_string(true)?.map(Cow::into_owned);
-    let (_is_fenced, _is_stopping) = (reader.bool()?, version >= 1 && reader.bool()?);
+    let _is_fenced = reader.bool()?;
+    let _is_stopping = version >= 1 && reader.bool()?;
     Ok(Broker {
         rack,
         directories: tagged_directories(reader, 0)?,

@@ -140,7 +140,8 @@ pub(super) fn of_topic(
     name: &str,
     report: &mut ImportReport,
 ) -> Vec<Record> {
-    let (owner, mut taken) = (format!("topic {name}"), Overrides::new());
+    let owner = format!("topic {name}");
+    let mut taken = Overrides::new();
     let Some(values) = kafka.settings.get(&(TOPIC_RESOURCE, name.to_owned())) else {
         return Vec::new();
     };

@@ -44,7 +44,8 @@ impl StoppedNode {
             directories::parse_cluster_id(&config.metadata_dir.display().to_string(), &cluster)?;
         let mut paths = config.storage.dirs.clone();
         paths.swap(0, metadata);
-        let (mut dirs, mut logs) = (Vec::new(), Vec::new());
+        let mut dirs = Vec::new();
+        let mut logs = Vec::new();
         for (position, path) in paths.iter().enumerate() {
             let dir = StoppedDir::open(disks.storage.clone(), path, config.node_id.get())?;
             logs.extend(dir.logs()?.into_iter().map(|log| (position, log)));
@@ -135,7 +136,8 @@ impl StoppedNode {
         for dir in &self.dirs {
             dir.replay_write_ahead_log()?;
         }
-        let (first, voter) = (&self.dirs[0], Uuid::new_v4());
+        let first = &self.dirs[0];
+        let voter = Uuid::new_v4();
         let mut properties = entered(first);
         properties
             .other

@@ -38,7 +38,8 @@ pub(super) fn decide(
         .chain(old.lost_brokers())
         .collect_tree();
     lost.extend(request.lost.iter().copied().filter_map(BrokerId::from_wire));
-    let (mut logs, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut logs = Vec::new();
+    let mut seen = BTreeSet::new();
     let mut unknown: BTreeMap<(TopicId, i32), UnknownLogs> = BTreeMap::new();
     for inventory in [own].into_iter().chain(&request.survivors) {
         let node = inventory.node;

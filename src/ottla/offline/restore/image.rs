@@ -135,7 +135,8 @@ impl Plan<'_> {
 
     /// This node's values that keep even more than the old defaults, which would otherwise override them.
     pub(super) fn raised_defaults(&self) -> Result<Overrides> {
-        let (old, mut own) = (self.old_defaults()?, defaults_of(self.own));
+        let old = self.old_defaults()?;
+        let mut own = defaults_of(self.own);
         own.retain(|name, own| {
             old.get(name).is_some_and(|old| {
                 agreement::keeps_more(name, own, old) && !agreement::keeps_more(name, old, own)

@@ -70,7 +70,8 @@ pub(super) fn find<'a>(
 ) -> Result<Vec<Job<'a>>> {
     let mut logs: Vec<_> = backup.logs.iter().collect();
     logs.sort_unstable_by_key(|it| Reverse(it.copy.bytes));
-    let (mut jobs, mut loads) = (Vec::new(), vec![0_u64; config.storage.dirs.len()]);
+    let mut jobs = Vec::new();
+    let mut loads = vec![0_u64; config.storage.dirs.len()];
     for log in logs {
         let (id, index) = log.key();
         let found = image
@@ -136,7 +137,8 @@ pub(super) async fn restore(
         reported_at: Cell::new(clock::mono()),
     };
     let all = stream::iter(jobs).map(|job| downloads.restore(job).map(move |result| (job, result)));
-    let (mut results, mut written) = (all.buffer_unordered(LOG_COUNT), Written::default());
+    let mut results = all.buffer_unordered(LOG_COUNT);
+    let mut written = Written::default();
     while let Some((job, result)) = results.next().await {
         if let Some(state) = result.with_context(|| format!("partition {}", job.name()))? {
             written.abort_markers += state.log_end.since(job.options.offsets.end).unwrap_or(0);
@@ -193,7 +195,8 @@ impl Downloads<'_> {
         self.check_remote_log(job.log)
             .await
             .map_err(|error| job.explain(error))?;
-        let ((topic, partition), copy) = (job.log.key(), &job.log.copy);
+        let (topic, partition) = job.log.key();
+        let copy = &job.log.copy;
         let directory = Directory::Copies(topic, partition);
         let target = self.target.filter(|_| copy.end > 0);
         let path = target.map(|it| it.dirs[job.directory].path.join(job.name()));

@@ -122,7 +122,8 @@ fn left_out(plan: &Plan<'_>, image: &MetadataImage) -> Vec<Finding> {
 fn warnings(plan: &Plan<'_>, image: &MetadataImage, config: &NodeConfig) -> Result<Vec<String>> {
     let mut warnings = settings::warnings(config, image, "the old nodes' configuration");
     warnings.extend(changed_settings(plan, image, config)?);
-    let (now, count) = (clock::wall(), plan.nodes.len());
+    let now = clock::wall();
+    let count = plan.nodes.len();
     let has_expired = |log: &&LogBackup| {
         let Some((_, first)) = log.logs().find(|(_, it)| it.manifest.is_some()) else {
             return false;

@@ -17,7 +17,8 @@ pub(super) fn empty(backup: &mut Backup, names: &[String]) -> Result<Vec<Finding
             topics.insert(id, name);
         }
     }
-    let (mut unknown, mut lost) = (names.to_vec(), Vec::new());
+    let mut unknown = names.to_vec();
+    let mut lost = Vec::new();
     for log in &mut backup.logs {
         let Some(topic) = topics.get(&log.topic) else {
             continue;
@@ -25,7 +26,8 @@ pub(super) fn empty(backup: &mut Backup, names: &[String]) -> Result<Vec<Finding
         let partition = format!("{topic}:{}", log.partition);
         if names.contains(topic) || names.contains(&partition) {
             unknown.retain(|it| it != topic && *it != partition);
-            let (start, end) = (log.tier.unwrap_or(log.copy).start, log.copy.end);
+            let start = log.tier.unwrap_or(log.copy).start;
+            let end = log.copy.end;
             (log.tier, log.copy) = (None, RemoteLog::empty_at(end));
             if start < end {
                 let name = format!(

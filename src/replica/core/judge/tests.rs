@@ -243,10 +243,8 @@ fn t4_a_new_leader_sets_aside_a_log_that_does_not_continue_the_remote_log() {
 
 #[test]
 fn a_repair_removes_no_records_past_the_lost_offset_range() {
-    let (facts, hole) = (
-        leader_facts(AllowedWriters::Clients, false),
-        Offset::from(12)..14.into(),
-    );
+    let facts = leader_facts(AllowedWriters::Clients, false);
+    let hole = Offset::from(12)..14.into();
     let deleted = |start: u32| {
         facts.decide_removal(&Removal::DonorDeleted {
             hole: hole.clone(),

@@ -133,7 +133,8 @@ impl SimulatedReplica {
         if self.partition.needs_isr_checks() {
             return;
         }
-        let (mut later, mut effects) = (self.partition.clone(), Effects::new());
+        let mut later = self.partition.clone();
+        let mut effects = Effects::new();
         later.handle(MonoMillis::MAX, Event::CheckIsr, &mut effects);
         assert_eq!(
             (later.role_state(), effects),
@@ -1096,7 +1097,8 @@ fn a_follower_joins_the_isr_only_after_adopting_the_leaders_log_start() {
     let mut world = SimulatedReplica::new(settings(1, false));
     world.lead(leader_metadata(1, 1, &[]));
     world.produce(Acks::All, 100);
-    let (ticket, deadline) = (world.register_request(), MonoMillis::from_millis(1_000));
+    let ticket = world.register_request();
+    let deadline = MonoMillis::from_millis(1_000);
     world.handle(Event::DeleteRecords {
         ticket,
         before: Some(offset(4)),
@@ -1132,10 +1134,8 @@ fn the_not_enough_replicas_error_is_never_returned_after_the_append() {
 /// `held` is the last blocked epoch, and the leader is in epoch 5.
 #[test]
 fn x1_t4_client_writes_are_refused_in_a_mirrored_log_or_a_blocked_epoch() {
-    let (mirrored, not_leader) = (
-        RequestOutcome::Refused(Refusal::Mirrored),
-        RequestOutcome::Refused(Refusal::NotLeader),
-    );
+    let mirrored = RequestOutcome::Refused(Refusal::Mirrored);
+    let not_leader = RequestOutcome::Refused(Refusal::NotLeader);
     for (writers, held, origin, expected) in [
         (AllowedWriters::Mirror, None, WriteOrigin::Client, mirrored),
         (AllowedWriters::Mirror, None, WriteOrigin::Marker, mirrored),

@@ -14,8 +14,10 @@ fn check_table(format: Format, table: &str, complete: fn(&str) -> String) {
     for row in rows {
         let cells: Vec<_> = row.split(" | ").collect();
         let parse = |text: &str| Schema::parse(format, text, &[]).expect(row);
-        let (old, new) = (parse(&complete(cells[1])), parse(&complete(cells[2])));
-        let (backward, forward) = (new.incompatibilities(&old), old.incompatibilities(&new));
+        let old = parse(&complete(cells[1]));
+        let new = parse(&complete(cells[2]));
+        let backward = new.incompatibilities(&old);
+        let forward = old.incompatibilities(&new);
         let verdict = match (backward.is_empty(), forward.is_empty()) {
             (true, true) => "full",
             (true, false) => "backward",

@@ -81,7 +81,8 @@ fn nested_schemas() {
 #[test]
 fn nested_options() {
     let parse = |dots, depth| {
-        let (path, value) = (".m".repeat(dots), nest("m <", "", ">", depth));
+        let path = ".m".repeat(dots);
+        let value = nest("m <", "", ">", depth);
         let text = format!("import 'google/protobuf/descriptor.proto'; message M {{ optional M m = 1; }}
             extend google.protobuf.FileOptions {{ optional M o = 5000; }} option (o){path} = {{ {value} }};");
         Schema::parse(Protobuf, &text, &[])
@@ -131,7 +132,8 @@ fn doubling(length: usize) -> Schema {
 
 #[test]
 fn chains_of_named_types() {
-    let (short, long) = (doubling(90), doubling(1000));
+    let short = doubling(90);
+    let long = doubling(1000);
     assert!(short.incompatibilities(&short).is_empty());
     assert!(long.incompatibilities(&long)[0].contains("limit"));
     fails(short.decode(&First, b""), "MiB");
@@ -149,7 +151,8 @@ fn chains_and_cycles_of_references() {
         let all: Value = (1..=length).map(link).chain([json!(true)]).collect();
         json_schema(&json!({"$ref": "#/all/0", "all": all}))
     };
-    let (short, long) = (chain(60), chain(1000));
+    let short = chain(60);
+    let long = chain(1000);
     assert!(short.incompatibilities(&short).is_empty());
     assert!(long.incompatibilities(&long)[0].contains("limit"));
     fails(short.encode(&First, &json!(1)), "limit");

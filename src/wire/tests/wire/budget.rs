@@ -108,7 +108,8 @@ fn copied_strings_are_paid_out_of_the_budget() {
             &vec![0xff; 0x7fff],
         ]
         .concat();
-        let (allocated, budget) = (allocated_by(&case, &bytes), Reader::budget_of(bytes.len()));
+        let allocated = allocated_by(&case, &bytes);
+        let budget = Reader::budget_of(bytes.len());
         assert!(
             allocated <= budget,
             "{topics} topics: {allocated} of {budget}"

@@ -161,7 +161,8 @@ fn what_a_broker_asks_the_controller_is_in_a_table_of_its_own() {
 fn an_array_larger_than_its_frame_is_refused() {
     let body = [0, 0xff, 0xff, 0, 0, 3, 0xe8, 0xff, 0xff, 0xff, 0xff, 7];
     let refused = ProduceRequest::decode(&mut Reader::new(&body), 9);
-    let (at, needed) = (7, 0x7fff_fffe);
+    let at = 7;
+    let needed = 0x7fff_fffe;
     assert_eq!(
         refused,
         Err(DecodeError::Truncated {

@@ -110,10 +110,8 @@ fn client_or_controller(api: &Api) -> (&'static str, &'static str) {
 
 /// What lets a client send the request and read its response by type.
 fn request_impl(api: &Api, out: &mut String) {
-    let (request, response) = (
-        root_type(&api.request, "<'_>"),
-        root_type(&api.response, "<'r>"),
-    );
+    let request = root_type(&api.request, "<'_>");
+    let response = root_type(&api.response, "<'r>");
     let (table, implemented) = client_or_controller(api);
     let _ = writeln!(
         out,

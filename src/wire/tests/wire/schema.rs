@@ -210,7 +210,8 @@ fn parse_api(module: &str, text: &str) -> Api {
     let ["api", key, name, valid, "flexible", flexible] = head else {
         lines.fail(0, "api line")
     };
-    let (valid, flexible_from) = (range(valid), flexible_from(flexible));
+    let valid = range(valid);
+    let flexible_from = flexible_from(flexible);
     let body = |keyword: &str, suffix: &str| {
         lines.message(
             lines.section(keyword),

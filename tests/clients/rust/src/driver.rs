@@ -202,7 +202,8 @@ impl Driver {
     }
 
     fn list_offsets(&self, request: &Value) -> Result<Value> {
-        let (topic, partition) = (text(request, "topic")?, partition(request)?);
+        let topic = text(request, "topic")?;
+        let partition = partition(request)?;
         let offset = match &request["at"] {
             Value::String(end) if end == "earliest" => {
                 self.consumer.fetch_watermarks(topic, partition, TIMEOUT)?.0
@@ -276,7 +277,8 @@ impl Driver {
     }
 
     fn consume(&self, request: &Value) -> Result<Value> {
-        let (topic, partition) = (text(request, "topic")?, partition(request)?);
+        let topic = text(request, "topic")?;
+        let partition = partition(request)?;
         let from = match &request["from"] {
             Value::String(_) => Offset::Beginning,
             Value::Number(offset) => Offset::Offset(offset.as_i64().context("an offset")?),
@@ -297,7 +299,8 @@ impl Driver {
     fn read_until(&self, request: &Value) -> Result<Value> {
         let end = request["until"].as_i64().context("until")?;
         let mut out = BufWriter::new(File::create(text(request, "out")?)?);
-        let (mut read, mut next) = (0_u64, 0);
+        let mut read = 0_u64;
+        let mut next = 0;
         let deadline = Instant::now() + TIMEOUT;
         while next < end {
             if Instant::now() > deadline {

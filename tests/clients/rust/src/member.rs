@@ -199,7 +199,8 @@ fn numbers(partitions: &TopicPartitionList) -> Vec<i32> {
 
 /// From what librdkafka writes of a group's metadata: a magic of seven bytes, then the generation.
 fn generation(consumer: &BaseConsumer<Log>) -> Option<i32> {
-    let (mut buffer, mut size) = (std::ptr::null_mut(), 0);
+    let mut buffer = std::ptr::null_mut();
+    let mut size = 0;
     // SAFETY: the client lives, what it hands out is freed once each, and the bytes are read only as far as they go.
     unsafe {
         let metadata = bindings::rd_kafka_consumer_group_metadata(consumer.client().native_ptr());

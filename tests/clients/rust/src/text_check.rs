@@ -201,10 +201,8 @@ impl Found {
 
 fn parse(line: &[u8]) -> Option<(usize, usize, &[u8])> {
     let space = line.iter().position(|byte| *byte == b' ')?;
-    let (prefix, text) = (
-        std::str::from_utf8(&line[..space]).ok()?,
-        &line[space + 1..],
-    );
+    let prefix = std::str::from_utf8(&line[..space]).ok()?;
+    let text = &line[space + 1..];
     let (producer, seq) = prefix.split_once('-')?;
     Some((producer.parse().ok()?, seq.parse().ok()?, text))
 }

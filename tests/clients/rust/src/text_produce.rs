@@ -123,7 +123,8 @@ impl Part<'_> {
         };
         held.out.flush()?;
         let out = BufWriter::with_capacity(1 << 16, held.out.get_ref().try_clone()?);
-        let (acked, failed) = (held.acked, held.failed);
+        let acked = held.acked;
+        let failed = held.failed;
         self.log = Some(Acked(Mutex::new(Log { out, acked, failed })));
         Ok(())
     }

@@ -18,7 +18,8 @@ const END_PURGE: &str = "topic alter t --set delete.retention.ms=86400000";
 
 /// A source, its paused copy, and a producer whose open transaction has the offsets 1 and 2 in both.
 fn paused_in_a_transaction() -> (Lab, Lab, Child) {
-    let (source, target) = (node(&SOURCE), node(&[]));
+    let source = node(&SOURCE);
+    let target = node(&[]);
     source.run("topic create t -p 1 -c cleanup.policy=compact -c segment.ms=1 -c min.cleanable.dirty.ratio=0", "");
     // The cleaner always keeps the first batch of a leader epoch.
     source.run("produce t -K :", "plain:a\n");

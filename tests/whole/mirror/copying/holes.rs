@@ -47,7 +47,8 @@ fn a_hole_is_named_and_fetched_again_but_only_from_the_same_topic() {
 
 #[test]
 fn a_lost_object_is_named() {
-    let (source, target) = (source(), node(&SETTINGS));
+    let source = source();
+    let target = node(&SETTINGS);
     target.run(&create(&source, ""), "");
     target.run(TIER, "");
     until_local_start(&target, 1, 2);

@@ -14,10 +14,8 @@ pub(super) const TIER: &str =
 #[test]
 fn both_tiers_start_where_the_source_does_and_survive_a_failover() {
     // The source does not get round to its retention.
-    let (source, mut target) = (
-        node(&["log.retention.check.interval.ms=3600000"]),
-        Lab::three(),
-    );
+    let source = node(&["log.retention.check.interval.ms=3600000"]);
+    let mut target = Lab::three();
     source.run("topic create t -p 1 -c retention.ms=1", "");
     source.run("produce t", "a\nb\n");
     target.listen("PLAINTEXT", &SETTINGS);
@@ -56,7 +54,8 @@ fn a_backlog_waits_for_the_store_but_a_copy_that_has_caught_up_does_not() {
     source.run(TIER, "");
     until_local_start(&source, 1, 320);
     target.run("backup now", "");
-    let (store, away) = (target.path("store"), target.path("away"));
+    let store = target.path("store");
+    let away = target.path("away");
     let break_store = || {
         fs::rename(&store, &away).unwrap();
         fs::write(&store, "").unwrap();

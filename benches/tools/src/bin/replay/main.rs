@@ -76,7 +76,8 @@ impl Options {
             _ => Compression::None,
         };
         let mut builder = BatchBuilder::new().compression(codec, CompressionLevels::default());
-        let (text, timestamp) = (std::fs::read(&self.text)?, wall());
+        let text = std::fs::read(&self.text)?;
+        let timestamp = wall();
         let mut values = text.chunks_exact(self.size);
         for key in (0..self.records).map(u32::to_be_bytes) {
             builder.append(&NewRecord {
@@ -113,7 +114,8 @@ fn main() -> Result<()> {
     let mut memory = vec![0; 16 << 20];
     let aligned = memory.as_ptr().align_offset(4096);
     let buffer = &mut memory[aligned..];
-    let (batch, round) = (options.batch()?, options.round(buffer)?);
+    let batch = options.batch()?;
+    let round = options.round(buffer)?;
     let connect = |broker| {
         (0..options.connections)
             .map(|_| wire::connect(broker))
@@ -125,10 +127,12 @@ fn main() -> Result<()> {
     let depth = options.rate.map_or(options.depth, |_| 1);
     let mut in_flight = VecDeque::new();
     let mut latencies = Histogram::<u64>::new(3)?;
-    let (mut by_second, mut longest_gap) = (Vec::<usize>::new(), Duration::ZERO);
+    let mut by_second = Vec::<usize>::new();
+    let mut longest_gap = Duration::ZERO;
     let start = uptime();
     let now = || uptime().saturating_sub(start);
-    let (mut sent, mut answered_at) = (0, Duration::ZERO);
+    let mut sent = 0;
+    let mut answered_at = Duration::ZERO;
     loop {
         while in_flight.len() < depth
             && sent < options.requests

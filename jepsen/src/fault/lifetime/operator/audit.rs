@@ -121,7 +121,8 @@ impl Operator<'_> {
     /// Writes a batch, and reads everything up to it.
     fn round_trip(&mut self, topic: Topic, partition: i32) -> Result<Log> {
         let mut writer = self.writer();
-        let (mut end, hesitation) = (None, Deadline::after(SPREAD_SECONDS));
+        let mut end = None;
+        let hesitation = Deadline::after(SPREAD_SECONDS);
         retry(PATIENCE, || {
             let written = end.map_or_else(
                 || {
@@ -238,7 +239,8 @@ impl Operator<'_> {
 
     /// While the faults last, each partition must soon work again, or `cluster health` must say that something is wrong.
     pub(super) fn check_health_is_honest(&mut self) -> Result<()> {
-        let (mut writer, mut failing) = (self.writer(), self.partitions());
+        let mut writer = self.writer();
+        let mut failing = self.partitions();
         while let Some((topic, partition)) = failing.pop().filter(|_| self.false_health.is_none()) {
             let deadline = Deadline::after(UNNOTICED_SECONDS);
             let mut is_overdue = false;

@@ -164,7 +164,8 @@ impl Operator<'_> {
             let Some(best) = best.filter(|_| !items(&one["replicas"]).any(is_awaited)) else {
                 continue;
             };
-            let (topic, partition) = (string(&one["topic"]), number(&one["partition"])?);
+            let topic = string(&one["topic"]);
+            let partition = number(&one["partition"])?;
             self.name_lost(
                 site,
                 topic,
@@ -185,7 +186,8 @@ impl Operator<'_> {
 
     fn skip_lost(&self, site: usize) -> Result<()> {
         for one in items(&self.ottla(site, "log repair")?.json["partitions"]) {
-            let (topic, partition) = (string(&one["topic"]), number(&one["partition"])?);
+            let topic = string(&one["topic"]);
+            let partition = number(&one["partition"])?;
             let skipped = self
                 .ottla(
                     site,

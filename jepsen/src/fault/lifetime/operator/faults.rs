@@ -200,7 +200,8 @@ impl Operator<'_> {
 
     /// A file takes the place of the store's directory, so that every request fails.
     fn hide_store(&mut self) -> Result<()> {
-        let (store, hidden) = (self.store(self.active), self.shell.dir.join("hidden-store"));
+        let store = self.store(self.active);
+        let hidden = self.shell.dir.join("hidden-store");
         fs::write(&hidden, "")?;
         swap(&store, &hidden)?;
         self.faults.hidden_store = Some(store);

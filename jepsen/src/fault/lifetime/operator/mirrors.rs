@@ -282,7 +282,8 @@ impl Operator<'_> {
             &format!("mirror promote {MIRROR} --force --yes"),
         )?;
 
-        let (mut ledger, synced_at) = (self.ledger(), self.mirror.synced_at);
+        let mut ledger = self.ledger();
+        let synced_at = self.mirror.synced_at;
         let due = ledger.entries().iter().filter(|entry| {
             ledger.truth(entry.fact()) == Truth::Yes && ledger.is_continuous(entry.topic, synced_at)
         });

@@ -113,7 +113,8 @@ impl Operator<'_> {
 
     pub(super) fn join_node(&mut self) -> Result<bool> {
         let site = &mut self.sites[self.active];
-        let (spare, was_grown) = (site.spare, std::mem::replace(&mut site.is_grown, true));
+        let spare = site.spare;
+        let was_grown = std::mem::replace(&mut site.is_grown, true);
         if !was_grown {
             self.start(&[spare])?;
         }
@@ -179,7 +180,8 @@ impl Operator<'_> {
     /// A single node loses its directory `raft`. The operator has a record of the topics' settings, and enters them again.
     fn recover_without_metadata(&mut self) -> Result<bool> {
         self.audit()?;
-        let (site, node) = (self.active, self.nodes(self.active)[0]);
+        let site = self.active;
+        let node = self.nodes(self.active)[0];
         if self.has_store() {
             let status = self.ottla(site, "remote status")?.json;
             self.sites[site].prefix = string(&status["url"]).rsplit('/').take(1).collect();

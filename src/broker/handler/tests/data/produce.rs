@@ -373,7 +373,8 @@ fn partitions_succeed_or_fail_independently() {
     with_test_node(&[], |world| async move {
         world.create_topic("t", 3).await;
         let client = world.client();
-        let (good, bad) = (batch_of(1, 100), b"nonsense".as_slice());
+        let good = batch_of(1, 100);
+        let bad = b"nonsense".as_slice();
         let mut ask = request("t", world.topic_id("t"), -1, &good);
         ask.topic_data[0].partition_data = [(0, &good[..]), (1, bad), (2, &good[..]), (7, bad)]
             .map(|(index, records)| PartitionProduceData {

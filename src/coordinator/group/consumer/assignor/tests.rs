@@ -270,7 +270,8 @@ proptest! {
         let assignment = question.run_assignor(Assignor::Range, &Assignment::new());
         question.check_one_owner_per_partition(&assignment)?;
         for indexes in assignment.values().flat_map(BTreeMap::values) {
-            let (first, last) = (indexes.first().unwrap(), indexes.last().unwrap());
+            let first = indexes.first().unwrap();
+            let last = indexes.last().unwrap();
             prop_assert_eq!(last.position() - first.position() + 1, indexes.len());
         }
     }

@@ -36,7 +36,8 @@ fn mixed_protocol_group() -> World {
 #[test]
 fn a_classic_member_revokes_partitions_before_others_get_them() {
     let mut world = mixed_protocol_group();
-    let (all, kept) = (world.partitions("t", &[0, 1]), world.partitions("t", &[0]));
+    let all = world.partitions("t", &[0, 1]);
+    let kept = world.partitions("t", &[0]);
     assert_eq!(
         world.send_classic_heartbeat(&member_identity("c", 3)),
         Err(RebalanceInProgress)

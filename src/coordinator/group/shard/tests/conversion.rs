@@ -98,7 +98,8 @@ fn describe_classic_state(world: &mut World) -> Option<&'static str> {
 fn a_rejected_consumer_heartbeat_does_not_upgrade_a_classic_group() {
     for has_member in [true, false] {
         let mut world = world_with_classic_group(has_member);
-        let (before, state) = (world.log.len(), describe_classic_state(&mut world));
+        let before = world.log.len();
+        let state = describe_classic_state(&mut world);
         let no_pattern = ConsumerHeartbeat {
             topics_regex: Some("(".into()),
             ..join_heartbeat("m")

@@ -107,7 +107,8 @@ fn share_members_survive_a_failover_and_an_empty_share_group_is_kept() {
 
 #[test]
 fn share_group_records_are_encoded_as_documented() {
-    let (topic, index) = (TopicId::from_wire([7; 16]).unwrap(), PartitionIndex::ZERO);
+    let topic = TopicId::from_wire([7; 16]).unwrap();
+    let index = PartitionIndex::ZERO;
     let member = ShareMember {
         epoch: 2,
         previous_epoch: 1,

@@ -86,7 +86,8 @@ fn c3_the_last_committed_offset_in_log_order_wins() {
         (vec![pending(1, 5), delete(), end_transaction_request(1, true)], (None, false)),
     ];
     for (requests, expected) in table {
-        let (mut world, case) = (World::new(), format!("{requests:?}"));
+        let mut world = World::new();
+        let case = format!("{requests:?}");
         for request in requests {
             world.complete_request(request);
         }

@@ -18,8 +18,10 @@ fn verdict(ledger: &Ledger, listed: &[Listed]) -> Option<Rule> {
 /// Returns the schemas that were registered before, during and after the backup.
 fn restored() -> (Ledger, [Listed; 3]) {
     let mut ledger = Ledger::default();
-    let (before, began) = (register(&mut ledger, 1), ledger.now());
-    let (during, ended) = (register(&mut ledger, 2), ledger.now());
+    let before = register(&mut ledger, 1);
+    let began = ledger.now();
+    let during = register(&mut ledger, 2);
+    let ended = ledger.now();
     let after = register(&mut ledger, 3);
     assert!(!ledger.schemas_went_back_since(began));
     ledger.rewind(&(began..=ended), |_| true);
